@@ -157,6 +157,11 @@ impl Journal {
         anyhow::ensure!(left.is_empty(), "{} things are not mended; redis-conformance clean mends them", left.len());
         fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
     }
+
+    /// Whether nothing is left to repair.
+    pub(super) fn is_settled(&self) -> anyhow::Result<bool> {
+        Ok(debts(&self.path)?.is_empty())
+    }
 }
 
 /// The journal of a run that has ended without mending everything.

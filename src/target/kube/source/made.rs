@@ -124,6 +124,10 @@ impl Made {
         Ok(Self { tool, program, docker, name, keep, folder, debt: Mutex::default() })
     }
 
+    fn kubeconfig(&self) -> PathBuf {
+        self.folder.join("kubeconfig")
+    }
+
     async fn create(&self, journal: &Journal, kubeconfig: &Path) -> anyhow::Result<()> {
         if !self.keep {
             let debt = journal.owes(Healing::DeleteCluster { tool: self.tool.name.into(), name: self.name.clone() })?;
@@ -196,7 +200,7 @@ impl Source for Made {
         let asked = self.docker.run(&["version", "--format", "{{.Server.Version}}"], PATIENCE).await;
         asked.context("Docker does not answer; start it")?;
         let there = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
-        let kubeconfig = self.folder.join("kubeconfig");
+        let kubeconfig = self.kubeconfig();
         if !there.lines().any(|line| line.split_whitespace().next() == Some(&self.name)) {
             self.create(journal, &kubeconfig).await?;
         }
@@ -237,9 +241,16 @@ impl Source for Made {
 
     async fn give_back(&self, journal: &Journal) -> anyhow::Result<()> {
         let debt = self.debt.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(debt) = debt else { return Ok(()) };
-        self.delete().await.with_context(|| format!("the cluster stays; remove it with: {}", self.removal()))?;
-        journal.healed(debt)
+        if let Some(debt) = debt {
+            self.delete().await.with_context(|| format!("the cluster stays; remove it with: {}", self.removal()))?;
+            journal.healed(debt)?;
+        }
+        // It holds the key of the cluster's administrator, and evidence gets published. Only `--keep` and `clean` still need it.
+        let kubeconfig = self.kubeconfig();
+        if !self.keep && journal.is_settled()? && kubeconfig.exists() {
+            tokio::fs::remove_file(&kubeconfig).await.with_context(|| format!("{} cannot be removed", kubeconfig.display()))?;
+        }
+        Ok(())
     }
 }
 
@@ -332,5 +343,22 @@ esac
         source.give_back(&journal).await.expect("left");
         let calls = fs::read_to_string(folder.path().join("calls")).expect("calls");
         assert!(!calls.contains("create") && !calls.contains("delete"), "{calls}");
+    }
+
+    #[rstest]
+    #[case::finished(false, false, false)]
+    #[case::kept(true, false, true)]
+    #[case::needs_cleaning(false, true, true)]
+    #[tokio::test]
+    async fn the_kubeconfig_stays_in_the_evidence_only_if_it_is_needed(#[case] keep: bool, #[case] owes: bool, #[case] stays: bool) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let source = Made { keep, ..source(&KIND, folder.path()) };
+        fs::write(folder.path().join("made"), "").expect("written");
+        let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
+        let kubeconfig = source.get(&journal).await.expect("used").access.kubeconfig;
+        assert!(kubeconfig.exists());
+        let _debt = owes.then(|| journal.owes(Healing::DeleteCluster { tool: "kind".into(), name: "other".into() }).expect("written"));
+        source.give_back(&journal).await.expect("left");
+        assert_eq!(kubeconfig.exists(), stays);
     }
 }
