@@ -32,6 +32,16 @@ fn every_format_writes_every_run_as_checked_in() {
     }
 }
 
+#[test]
+fn the_command_that_repeats_a_run_can_be_pasted_into_a_shell() {
+    let (_, mut run) = runs().into_iter().find(|(name, _)| name == "violated").expect("recorded");
+    run.chosen_by = vec!["--manifests".into(), "my shop/k8s".into()];
+    for format in ["text", "html"] {
+        let report = (Format::named(format).expect("a format").render)(&run, &Style::PLAIN);
+        assert!(report.contains("--manifests 'my shop/k8s'"), "{report}");
+    }
+}
+
 /// Every page of the format for people who have a browser.
 fn pages() -> Vec<(String, String)> {
     let html = Format::named("html").expect("a format");

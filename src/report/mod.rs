@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 pub use style::{ColorWhen, Style};
 pub(crate) use style::{Paint, first_large};
+pub(crate) use terminal::command_line;
 pub use terminal::nearby;
 
 /// A finished run with all that a report says of it.

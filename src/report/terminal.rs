@@ -252,12 +252,15 @@ pub(super) fn rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, S
 
 /// The command line that tries it again.
 fn again(run: &Run, scenario: &ScenarioResult) -> String {
-    let mut again = format!("redis-conformance verify {}", scenario.system);
-    for argument in &run.chosen_by {
-        again.push(' ');
-        again.push_str(argument);
-    }
-    format!("{again} --guarantee {}", scenario.guarantee)
+    let chosen = run.chosen_by.iter().map(String::as_str);
+    command_line(["verify", &scenario.system].into_iter().chain(chosen).chain(["--guarantee", &scenario.guarantee]))
+}
+
+/// This program with these arguments, quoted for a shell.
+pub(crate) fn command_line<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
+    // Only a word with a NUL byte cannot be quoted, and no command line has one.
+    let quoted: Vec<_> = arguments.map(|word| shlex::try_quote(word).unwrap_or(word.into())).collect();
+    format!("redis-conformance {}", quoted.join(" "))
 }
 
 /// How many of a scenario's repetitions ended in the same way, where there are several.

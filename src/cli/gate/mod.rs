@@ -13,7 +13,7 @@ use super::{
     what::What,
 };
 use crate::{
-    report::{CHANGE_FORMATS, Compared, Style},
+    report::{CHANGE_FORMATS, Compared, Style, command_line},
     target::local::node::Scratch,
     verdict::{Exit, change::Changes, survival::Event},
     versions::Repository,
@@ -192,7 +192,6 @@ impl Gate {
         let paths = self.what.names_given().iter().map(String::as_str);
         let events = self.events.iter().flat_map(|event| ["--event", event.name()]);
         let strict = self.strict.then_some("--strict");
-        let words = ["redis-conformance", "gate", "--base", &self.base].into_iter().chain(events).chain(strict).chain(paths);
-        shlex::try_join(words).unwrap_or_default()
+        command_line(["gate", "--base", &self.base].into_iter().chain(events).chain(strict).chain(paths))
     }
 }

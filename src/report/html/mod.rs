@@ -179,11 +179,11 @@ fn repeated(run: &Run) -> Markup {
     let chosen = run.chosen_by.iter().chain(&run.limited_by).map(String::as_str);
     let required = run.required.iter().flat_map(|event| ["--require", event.name()]);
     let strict = run.strict.then_some("--strict");
-    let words = ["redis-conformance", "verify"].into_iter().chain(systems).chain(chosen).chain(required).chain(strict);
+    let words = ["verify"].into_iter().chain(systems).chain(chosen).chain(required).chain(strict);
     let evidence = run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
     html! {
         h2 { "Run it again" }
-        p { code { (words.collect::<Vec<_>>().join(" ")) } }
+        p { code { (super::command_line(words)) } }
         @if let Some(folder) = evidence { p { "Logs, objects and every write: " code { (nearby(folder)) } } }
     }
 }
