@@ -90,7 +90,10 @@ impl Redactor {
             let name = name.to_ascii_lowercase();
             let is_secret = ["pass", "secret", "token", "key", "credential"].iter().any(|word| name.contains(word));
             if is_secret || value.contains("://") {
-                secrets_in(value.as_bytes()).iter().for_each(|secret| self.secret(secret));
+                // As the object has it, and as the container gets it.
+                for value in [value, &value.replace("$$", "$")] {
+                    secrets_in(value.as_bytes()).iter().for_each(|secret| self.secret(secret));
+                }
             }
         }
     }

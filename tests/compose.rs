@@ -95,6 +95,8 @@ async fn a_mounted_folder_shows_its_files_without_the_hidden_ones() {
 #[rstest]
 #[case::a_folder_with_data("volumes: ['./old:/data']", json!({ "persistentVolumeClaim": { "claimName": "" } }), "")]
 #[case::a_volume_in_memory("volumes: ['fast:/data']", json!({}), "")]
+#[case::below_a_tmpfs("tmpfs: /data\n    command: --dir /data/db", json!({}), "")]
+#[case::on_the_network_of_the_host("network_mode: host", json!({ "emptyDir": {} }), "port 6379 of redis is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`")]
 #[case::in_the_container("command: --dir /srv", json!({ "emptyDir": {} }), "redis keeps its data in /srv, in the container itself: `up --force-recreate` loses it as well")]
 #[tokio::test]
 async fn data_lies_where_docker_has_it(#[case] field: &str, #[case] expected: Value, #[case] remark: &str) {
@@ -144,6 +146,18 @@ fn the_table_has_the_events_that_users_of_docker_compose_know() {
     assert_eq!(redis["causes"][0]["line"], 3);
     let remarks = report["remarks"].to_string();
     assert!(remarks.contains("compose.yaml:6:13: port 6379 of redis is open to every machine"), "{remarks}");
+}
+
+#[rstest]
+#[case::beside_its_configuration("command: /data/redis.conf\n    volumes: ['.:/data']", [("restart, up --force-recreate", "keeps"), ("down, up", "keeps")])]
+#[case::in_the_container("command: --dir /tmp", [("restart", "keeps"), ("down, up or up --force-recreate", "loses")])]
+fn the_place_of_the_data_decides_which_commands_keep_it(#[case] fields: &str, #[case] expected: [(&str, &str); 2]) {
+    let service = format!("services:\n  redis:\n    image: redis:7\n    {fields}\n");
+    let folder = folder(&[("compose.yaml", &service), ("redis.conf", "appendonly yes\nrequirepass hunter2\n")]);
+    let report = report(&verify(folder.path(), &["compose.yaml", "--event", "container-terminated,pod-deleted"], None));
+    let results = report["survival"][0]["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
+    let seen: Vec<_> = results.values().map(|result| (result["compose"].as_str(), result["fate"].as_str())).collect();
+    assert_eq!(seen, expected.map(|(commands, fate)| (Some(commands), Some(fate))), "{report:#}");
 }
 
 /// Stands for Docker Compose, which resolves what the file leaves open.

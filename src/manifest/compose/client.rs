@@ -21,6 +21,10 @@ pub(super) async fn resolve(files: &[PathBuf], written: &Written) -> Result<Opti
         _ => Err(output.warnings.join("; ")),
     });
     let (model, warnings) = result.map_err(|words| {
+        if let Some(name) = required(&words) {
+            let words = format!("the variable {name} is required and not set: set it in the environment or in a file .env");
+            return ManifestError::Compose { place: written.place_of_variable(name), words };
+        }
         let place = written.place_of_words(&words);
         let words = Quoted::by_values(files.iter().map(PathBuf::as_path)).told(words.trim());
         ManifestError::Compose { place, words: format!("Docker Compose refuses this: {words}") }
@@ -53,6 +57,16 @@ fn unset(warning: &str) -> Option<&str> {
     before.rsplit(' ').next().map(|name| name.trim_matches(['\\', '"']))
 }
 
+/// The variable that a refusal misses. Version 1 only quotes the text, which says no more if it has several variables.
+fn required(refusal: &str) -> Option<&str> {
+    if let Some((_, rest)) = refusal.split_once("required variable ") {
+        return rest.split(' ').next();
+    }
+    let (_, text) = refusal.split_once("Missing mandatory value")?;
+    let (_, rest) = text.split_once("${").filter(|(_, rest)| !rest.contains("${"))?;
+    rest.split([':', '?']).next()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,5 +80,13 @@ mod tests {
     #[case::of_something_else("the attribute `version` is obsolete", None)]
     fn a_warning_names_its_variable(#[case] warning: &str, #[case] expected: Option<&str>) {
         assert_eq!(unset(warning), expected);
+    }
+
+    #[rstest::rstest]
+    #[case::of_version_2("error while interpolating services.redis.image: required variable TAG is missing a value: which", Some("TAG"))]
+    #[case::of_version_1(r#"Missing mandatory value for "image" option interpolating redis:${TAG:?which} in service "redis""#, Some("TAG"))]
+    #[case::one_of_two(r#"Missing mandatory value for "image" option interpolating ${NAME}:${TAG?} in service "redis""#, None)]
+    fn a_refusal_names_its_variable(#[case] refusal: &str, #[case] expected: Option<&str>) {
+        assert_eq!(required(refusal), expected);
     }
 }

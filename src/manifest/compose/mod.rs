@@ -24,6 +24,9 @@ use std::{
 /// The label by which Docker Compose marks what belongs to a service; its value is the service's name.
 const SERVICE: &str = "com.docker.compose.service";
 
+/// The annotation of a Redis whose data is on no volume in Docker: `restart` keeps it, and a new container has none.
+const IN_CONTAINER: &str = "redis-conformance.io/data-in-container";
+
 /// Where a Compose file is looked for, in the order of Docker Compose.
 const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
@@ -117,6 +120,10 @@ impl Project {
         set.remarks.extend(left_out.into_values().map(|(place, words)| (place, format!("{words}; it is left out"))));
         for redis in &roles.redis {
             self.around(&mut set, &redis.id.workload, redis.port, &redis.data.dir, redis.data.volume == Volume::Container);
+            if let Some(claim) = storage::claim_for_mixed_folder(&mut set, redis) {
+                set.objects.push(claim);
+                set.settle();
+            }
         }
         Ok(set)
     }
@@ -130,17 +137,22 @@ impl Project {
         if in_layer && !storage::is_in_memory(&self.model, service, dir) {
             // The official images declare /data as a volume, which Docker Compose keeps until `down`. Elsewhere data is in the container itself.
             storage::anonymous(object, dir, &place("image", ""));
-            if dir != "/data" {
+            if !Path::new(dir).starts_with("/data") {
+                object.json["metadata"]["annotations"] = json!({ IN_CONTAINER: "true" });
                 let words = format!("{name} keeps its data in {dir}, in the container itself: `up --force-recreate` loses it as well");
                 set.remarks.push((place("command", ""), words));
             }
         }
-        for open in list(service, "/ports").iter().filter_map(Port::of).filter(|entry| entry.target == port && entry.is_open) {
+        for open in list(service, "/ports").iter().flat_map(Port::all).filter(|entry| entry.target == port && entry.is_open) {
             let words = format!(
                 "port {port} of {name} is open to every machine that reaches this host: write `127.0.0.1:{0}:{port}`, or remove it if only services of this file use it",
                 open.published
             );
             set.remarks.push((place("ports", &port.to_string()), words));
+        }
+        if text(service, "/network_mode") == "host" {
+            let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");
+            set.remarks.push((place("network_mode", ""), words));
         }
         if !matches!(text(service, "/restart"), "always" | "unless-stopped") {
             let words = format!("after a reboot of the host {name} stays down until `docker compose up`: set `restart: unless-stopped`");
@@ -155,6 +167,11 @@ impl Object {
     #[must_use]
     pub fn is_of_compose(&self) -> bool {
         self.at(&format!("/metadata/labels/{SERVICE}")).is_some()
+    }
+
+    /// Whether it is a Redis of a Compose file that keeps its data in the container itself.
+    pub(crate) fn has_data_in_container(&self) -> bool {
+        self.json["metadata"]["annotations"][IN_CONTAINER] == "true"
     }
 }
 

@@ -17,6 +17,23 @@ pub(super) struct Port {
 }
 
 impl Port {
+    /// The ports of an entry, which may be a range such as `7000-7002:6379-6381`.
+    pub(super) fn all(entry: &Value) -> Vec<Self> {
+        Self::of(entry).map(|port| vec![port]).or_else(|| Self::range(entry.as_str()?)).unwrap_or_default()
+    }
+
+    fn range(text: &str) -> Option<Vec<Self>> {
+        let (ports, protocol) = text.split_once('/').unwrap_or((text, ""));
+        let (start, last) = ports.rsplit_once('-')?;
+        let first = Self::of(&format!("{start}/{protocol}").into())?;
+        let published: u32 = first.published.split('-').next()?.parse().ok()?;
+        let port = |target: u16| {
+            let published = published.saturating_add((target - first.target).into()).to_string();
+            Self { target, published, protocol: first.protocol.clone(), is_open: first.is_open }
+        };
+        Some((first.target..=last.parse().ok()?).map(port).collect())
+    }
+
     /// `6379:6379`, `127.0.0.1:6379:6379/tcp`, or the fields by their names; `None` for a range.
     pub(super) fn of(entry: &Value) -> Option<Self> {
         let (address, published, target, protocol) = if entry.is_object() {
@@ -54,5 +71,15 @@ mod tests {
     fn a_port_is_open_unless_it_is_bound_to_the_host_itself(#[case] entry: Value, #[case] published: &str, #[case] is_open: bool) {
         let expected = Port { target: 6379, published: published.into(), protocol: "TCP".into(), is_open };
         assert_eq!(Port::of(&entry), Some(expected));
+    }
+
+    #[rstest::rstest]
+    #[case("7000-7002:6378-6380", "7001", true)]
+    #[case("6378-6380", "6379", true)]
+    #[case("127.0.0.1:7000-7002:6378-6380/tcp", "7001", false)]
+    fn a_range_has_each_of_its_ports(#[case] entry: &str, #[case] published: &str, #[case] is_open: bool) {
+        let ports = Port::all(&json!(entry));
+        assert_eq!(ports.len(), 3);
+        assert_eq!(ports[1], Port { target: 6379, published: published.into(), protocol: "TCP".into(), is_open });
     }
 }

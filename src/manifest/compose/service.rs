@@ -151,15 +151,9 @@ impl<'p> Pod<'p> {
         let of_map = of_map.map(|(name, value)| (name.clone(), value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned)));
         for (name, value) in of_list.chain(of_map).collect::<Vec<_>>() {
             let place = self.place("environment", &name);
-            let variable = json!({ "name": name, "value": self.literal(&value) });
+            let variable = json!({ "name": name, "value": literal(&value) });
             append(&mut self.deployment, &format!("{CONTAINER}/env"), variable, &place);
         }
-    }
-
-    /// The text as Kubernetes leaves it: `$(NAME)` stands for a variable there, and for nothing in a Compose file.
-    fn literal(&self, text: &str) -> String {
-        let names = list(&self.deployment.json, &format!("{CONTAINER}/env")).iter().filter_map(|variable| variable["name"].as_str());
-        names.fold(text.to_owned(), |text, name| text.replace(&format!("$({name})"), &format!("$$({name})")))
     }
 
     /// What is started, as a list or as one text in the way of a shell.
@@ -172,7 +166,7 @@ impl<'p> Pod<'p> {
             Value::Array(items) => items.iter().map(|item| item.as_str().map_or_else(|| item.to_string(), ToOwned::to_owned)).collect(),
             _ => return,
         };
-        let words: Vec<String> = words.iter().map(|word| self.literal(word)).collect();
+        let words: Vec<String> = words.iter().map(|word| literal(word)).collect();
         self.put(&format!("{CONTAINER}/{to}"), json!(words), field);
     }
 
@@ -293,4 +287,33 @@ fn memory(limit: &Value) -> Option<String> {
         _ => return None,
     };
     Some(format!("{number}{unit}")).filter(|_| !number.is_empty())
+}
+
+/// Escapes `$(` and `$$`, which Kubernetes would expand and Docker does not.
+fn literal(text: &str) -> String {
+    let mut escaped = String::new();
+    for letter in text.chars() {
+        if matches!(letter, '$' | '(') && escaped.ends_with('$') {
+            escaped.push('$');
+        }
+        escaped.push(letter);
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::expand;
+
+    #[test]
+    fn every_text_reaches_the_container_unchanged() {
+        let mut texts = vec![String::new()];
+        for _ in 0..7 {
+            texts = texts.iter().flat_map(|text| "$()A".chars().map(move |letter| format!("{text}{letter}"))).collect();
+            for text in &texts {
+                assert_eq!(&expand(&literal(text), &|name| (name == "A").then(|| "value".to_owned())), text);
+            }
+        }
+    }
 }

@@ -2,9 +2,10 @@
 
 use super::service::{POD, Pod, allowed, append};
 use crate::manifest::{
-    ManifestError, Object, Place, files,
-    json::{list, text},
+    ManifestError, ManifestSet, Object, Place, files,
+    json::{list, map, text},
     pointer,
+    roles::Redis,
 };
 use serde_json::{Value, json};
 use std::{
@@ -47,7 +48,7 @@ fn is_tmpfs(model: &Value, name: &str) -> bool {
 
 /// Whether the service keeps this path in memory, which a restart empties.
 pub(super) fn is_in_memory(model: &Value, service: &Value, path: &str) -> bool {
-    let is_it = |target: &str| target.split(':').next().is_some_and(|target| target.trim_end_matches('/') == path);
+    let is_it = |target: &str| target.split(':').next().is_some_and(|target| Path::new(path).starts_with(target));
     let mut mounts = list(service, "/volumes").iter().map(mount);
     service["tmpfs"].as_str().is_some_and(is_it)
         || list(service, "/tmpfs").iter().filter_map(Value::as_str).any(is_it)
@@ -67,6 +68,40 @@ fn put(deployment: &mut Object, mut volume: Value, mut mount: Value, place: &Pla
     mount["name"] = json!(name);
     append(deployment, &format!("{POD}/volumes"), volume, place);
     append(deployment, MOUNTS, mount, place);
+}
+
+fn claim(name: &str, place: &Place) -> Object {
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": allowed(name) },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    });
+    Object::made(claim, place.clone())
+}
+
+/// Where Redis writes into a mounted folder that has other files too, replaces that mount by a claim with copies of them. Gives the claim.
+pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
+    let (volumes, data) = (format!("{POD}/volumes"), &redis.data);
+    let deployment = set.get(&redis.id.workload)?;
+    let from = deployment.at(&data.mount).filter(|mount| mount["readOnly"] == false)?["name"].clone();
+    let name = list(&deployment.json, &volumes).iter().find(|volume| volume["name"] == from)?["configMap"]["name"].as_str()?.to_owned();
+    let files = set.of_kind("ConfigMap").find(|files| files.name() == name)?;
+    let mut script: Vec<String> = map(&files.json, "/data").keys().map(|key| format!("cp /from/{key} /to/{key}")).collect();
+    let below = Path::new(&data.dir).strip_prefix(&data.mount_path).ok()?;
+    script.push(format!("mkdir -p {}", shlex::try_quote(&format!("/to/{}", below.display())).ok()?));
+    let copy = json!({
+        "name": "copy-data", "image": deployment.at(&format!("{}/image", redis.id.pointer)), "command": ["sh", "-ec", script.join("\n")],
+        "volumeMounts": [{ "name": from, "mountPath": "/from" }, { "name": "data", "mountPath": "/to" }],
+    });
+    let deployment = set.objects.iter_mut().find(|object| object.key() == redis.id.workload)?;
+    append(deployment, &format!("{POD}/initContainers"), copy, &data.place);
+    append(
+        deployment,
+        &volumes,
+        json!({ "name": "data", "persistentVolumeClaim": { "claimName": format!("folder-{name}") } }),
+        &data.place,
+    );
+    pointer::set(&mut deployment.json, &format!("{}/name", data.mount), json!("data"));
+    Some(claim(&format!("folder-{name}"), &data.place))
 }
 
 /// Whether a folder is for data: there is none yet, or nothing in it but what Redis writes.
@@ -120,11 +155,7 @@ impl Pod<'_> {
 
     /// A claim that outlives the pod; services with the same one share it.
     fn claim(&mut self, name: &str, target: &str, read_only: bool, place: &Place) {
-        let claim = json!({
-            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": allowed(name) },
-            "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
-        });
-        self.others.push(Object::made(claim, place.clone()));
+        self.others.push(claim(name, place));
         let volume = json!({ "persistentVolumeClaim": { "claimName": allowed(name) } });
         put(&mut self.deployment, volume, json!({ "mountPath": target, "readOnly": read_only }), place);
     }
@@ -154,7 +185,7 @@ impl Pod<'_> {
                 self.copy(volume, &key(file), target, place);
             }
             Some((file, _)) => put(&mut self.deployment, volume, json!({ "mountPath": target, "subPath": key(file) }), place),
-            None => put(&mut self.deployment, volume, json!({ "mountPath": target }), place),
+            None => put(&mut self.deployment, volume, json!({ "mountPath": target, "readOnly": read_only }), place),
         }
     }
 

@@ -35,6 +35,8 @@ pub(in crate::steps) struct Redis {
     pub(in crate::steps) template: String,
     /// It is a service of a Docker Compose file.
     pub(in crate::steps) of_compose: bool,
+    /// In Docker its data is in the container itself.
+    pub(in crate::steps) data_in_container: bool,
     /// The pod template's labels.
     labels: Vec<(String, String)>,
 }
@@ -72,6 +74,7 @@ impl Redis {
             container: role.id.name.clone(),
             template: workload.template.to_owned(),
             of_compose: object.is_of_compose(),
+            data_in_container: object.has_data_in_container(),
             labels: workload.labels().iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect(),
         })
     }

@@ -41,6 +41,7 @@ impl Stage {
             let kind = means.volume.as_ref().map_or("a volume of the pod", |volume| match volume {
                 volume if !volume["hostPath"].is_null() => "a directory of its node (hostPath)",
                 _ if in_memory => "an emptyDir in memory",
+                _ if redis.data_in_container => "on no volume",
                 _ if redis.of_compose => "an anonymous volume",
                 volume if !volume["emptyDir"].is_null() => "an emptyDir",
                 _ => "a volume that is deleted with its pod",

@@ -322,11 +322,16 @@ impl World {
 
 /// What is known where all pods met one fate.
 fn record(redis: Option<&Redis>, event: Event, fate: Fate, judged: &[Judged]) -> Survival {
+    let compose = redis.filter(|redis| redis.of_compose).and_then(|redis| match event {
+        Event::ContainerTerminated if redis.data_in_container => Some("restart"),
+        Event::PodDeleted if redis.data_in_container => Some("down, up or up --force-recreate"),
+        _ => event.in_compose(),
+    });
     Survival {
         redis: redis.map_or_else(String::new, |redis| redis.workload.to_string()),
         container: redis.map_or_else(String::new, |redis| redis.container.clone()),
         event,
-        compose: redis.filter(|redis| redis.of_compose).and_then(|_| event.in_compose()).map(ToOwned::to_owned),
+        compose: compose.map(ToOwned::to_owned),
         fate,
         reason: None,
         acknowledged: judged.iter().map(|judged| judged.ledger.acknowledged()).sum(),
