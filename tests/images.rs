@@ -92,7 +92,12 @@ fn here() -> &'static str {
 /// The program in a folder of its own, with a cache there.
 fn program(folder: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    command.args(arguments).current_dir(folder).stdin(Stdio::null()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
+    command.args(arguments);
+    within(folder, command)
+}
+
+fn within(folder: &Path, mut command: Command) -> Command {
+    command.current_dir(folder).stdin(Stdio::null()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
     command.env("XDG_CACHE_HOME", folder).env("DOCKER_CONFIG", folder).env("REGISTRY_AUTH_FILE", folder.join("auth.json"));
     command
 }
@@ -148,6 +153,36 @@ fn images_are_pulled_listed_and_removed() {
     assert_eq!((kept(folder.path(), "blobs"), kept(folder.path(), "trees")), (0, 0));
     let (code, told, _) = run(folder.path(), &["images", "rm", &image]);
     assert!(code == Some(3) && told.contains("is not in the cache"), "{told}");
+}
+
+#[test]
+fn a_full_disk_is_named_with_the_remedy_and_nothing_half_written_stays() {
+    let image = format!("{}/x/y:1", registry(here(), |_| ()));
+    let folder = tempfile::tempdir().expect("a folder");
+    // Each file takes a page: the disk fills during the download at first, and with more pages during unpacking.
+    let script = r#"mount -t tmpfs -o "nr_blocks=$2" disk "$PWD" && cd "$PWD" && "$0" images pull "$1"
+echo "exit $?" && find redis-conformance/images/partial redis-conformance/images/trees -mindepth 1"#;
+    for pages in ["1", "4"] {
+        let mut pull = Command::new("unshare");
+        pull.args(["--map-root-user", "--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_redis-conformance"), &image, pages]);
+        let output = within(folder.path(), pull).output().expect("unshare");
+        let told = text(&output.stderr);
+        assert!(told.contains("no space is left for") && told.contains("images rm"), "{told}");
+        assert_eq!(text(&output.stdout), "exit 3\n", "{told}");
+    }
+}
+
+#[rstest]
+#[case::down("127.0.0.1:1".into(), 0, "keeps all 300 writes")]
+#[case::without_the_tag(serve(Contents::new()), 4, "has no image")]
+fn the_redis_of_this_machine_stands_in_only_without_a_registry(#[case] host: String, #[case] exit: i32, #[case] expected: &str) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let compose = "services:\n  redis:\n    image: redis:7-of-no-docker\n";
+    fs::write(folder.path().join("compose.yaml"), compose).expect("written");
+    let config = json!({ "registries": { "mirrors": { "docker.io": format!("http://{host}") } } });
+    fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
+    let (code, report, told) = run(folder.path(), &["verify", "compose.yaml", "--event", "container-terminated"]);
+    assert!(code == Some(exit) && report.contains(expected), "{report}{told}");
 }
 
 #[tokio::test]

@@ -144,7 +144,12 @@ impl Store {
                 ImageError::Cache { cause, .. } => ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() },
                 full => full,
             },
-        })?;
+        });
+        if matches!(unpacked, Err(ImageError::Layer { .. })) {
+            // The next run asks the registry again, which may have a corrected image.
+            fs::remove_file(&file).or_else(|error| if file.exists() { Err(unusable(error)) } else { Ok(()) })?;
+        }
+        let unpacked = unpacked?;
         let (about, used) = (unpacked.about().map_err(unusable)?, unpacked.hold().map_err(unusable)?);
         Ok(Image {
             reference: record.reference,
@@ -347,8 +352,10 @@ mod tests {
         fake.push("x/y", "1", &[file("text"), layer(&[("../file", Regular, "")])]);
         let error = get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap_err();
         assert_eq!(error.to_string(), "a layer of docker.io/x/y:1 cannot be unpacked: ../file: its path leads upwards");
-        for part in ["partial", "trees"] {
+        for part in ["partial", "references", "trees"] {
             assert_eq!(fs::read_dir(folder.path().join("cache").join(part)).unwrap().count(), 0);
         }
+        fake.push("x/y", "1", &[file("corrected")]);
+        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap()), "corrected");
     }
 }

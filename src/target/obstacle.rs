@@ -49,7 +49,7 @@ pub fn hopeless(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
             reason @ ("RunContainerError" | "CreateContainerError" | "InvalidImageName") => {
                 return Some(Obstacle::of(format!("container {name}: {reason}: {message}")));
             }
-            "ErrImagePull" | "ImagePullBackOff" if name == main => {
+            "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" if name == main => {
                 return Some(Obstacle { missing: true, ..Obstacle::of(format!("container {name}: {message}")) });
             }
             "CrashLoopBackOff" if status["restartCount"].as_u64().unwrap_or(0) >= restarts => {
@@ -89,6 +89,7 @@ mod tests {
     #[case("CreateContainerConfigError", "failed to sync configmap cache: timed out waiting for the condition", false)]
     #[case("CreateContainerError", "no command specified", true)]
     #[case("CreateContainerError", "context deadline exceeded", false)]
+    #[case("ErrImageNeverPull", "image is not present with pull policy of Never", true)]
     #[case("ContainerCreating", "", false)]
     fn what_a_late_kubelet_tries_again_is_not_hopeless(#[case] reason: &str, #[case] message: &str, #[case] stays: bool) {
         let waiting = json!({ "name": "redis", "state": { "waiting": { "reason": reason, "message": message } } });
