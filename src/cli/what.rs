@@ -90,17 +90,22 @@ impl What {
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }
 
-    /// The manifests that the command line names, as far as they are files.
+    /// The manifests that the command line names: files, folders and standard input.
     #[cfg(feature = "docker")]
     pub(super) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
         let named = self.names.iter().map(PathBuf::from).chain(self.manifests.clone());
-        named.filter(|path| path != Path::new(STANDARD_INPUT) && path.exists())
+        named.filter(|path| path.exists())
+    }
+
+    /// Makes `--values` apply to every chart that is read afterwards.
+    pub(super) fn apply_values(&self) {
+        manifest::take_values(&self.values);
     }
 
     /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
     #[cfg(feature = "docker")]
     pub(super) fn reads(&self) -> Vec<PathBuf> {
-        let trees = self.manifests().map(|path| {
+        let trees = self.manifests().filter(|path| path != Path::new(STANDARD_INPUT)).map(|path| {
             // A Compose file names others beside it.
             let is_compose =
                 path.is_file() && std::fs::read_to_string(&path).is_ok_and(|text| text.lines().any(|line| line.starts_with("services:")));
@@ -216,7 +221,7 @@ impl What {
     /// A problem with a feature, or a guarantee that no document has.
     pub(super) fn subjects(&self, config: &Config, spare: &Path) -> Result<Vec<Arc<Subject>>, Problem> {
         let names = self.names(config)?;
-        manifest::take_values(&self.values);
+        self.apply_values();
         let home = home(spare)?;
         let systems: Vec<System> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
         let ids: Vec<&str> = systems

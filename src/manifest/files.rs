@@ -14,12 +14,20 @@ const MAX_MIB: u64 = 16;
 /// What came by standard input, which can be read only once, or why it could not be read.
 static PIPED: OnceLock<Result<Vec<u8>, io::ErrorKind>> = OnceLock::new();
 
+/// The bytes of standard input; every call gives the same.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn standard_input() -> io::Result<Vec<u8>> {
+    PIPED.get_or_init(|| limited(io::stdin().lock()).map_err(|error| error.kind())).clone().map_err(io::Error::from)
+}
+
 /// The whole text of a file, or of standard input, read no further than the limit.
 pub(super) fn read_text(path: &Path) -> Result<String, ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let too_large = || ManifestError::TooLarge { path: path.to_owned(), limit_mib: MAX_MIB };
     let bytes = if path == Path::new(STANDARD_INPUT) {
-        PIPED.get_or_init(|| limited(io::stdin().lock()).map_err(|error| error.kind())).clone().map_err(|kind| unreadable(kind.into()))?
+        standard_input().map_err(unreadable)?
     } else {
         let about = std::fs::metadata(path).map_err(unreadable)?;
         if !about.is_file() {

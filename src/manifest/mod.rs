@@ -43,6 +43,7 @@ mod yaml;
 pub use self::{
     difference::Difference,
     expand::expand,
+    files::standard_input,
     find::{Found, find},
     helm::take_values,
     image::ImageRef,

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     config::{self, Config},
+    manifest,
     report::{ColorWhen, Style},
     target::docker::{self, Errand},
     verdict::Exit,
@@ -13,8 +14,7 @@ use crate::{
 use anyhow::Context as _;
 use std::{
     collections::BTreeSet,
-    env, fs,
-    io::{self, Read as _},
+    env, fs, io,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -36,7 +36,7 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
         errand.images = images(&config, what)?;
     }
     if what.reads_standard_input() {
-        io::stdin().read_to_end(&mut errand.input).context("standard input cannot be read")?;
+        errand.input = manifest::standard_input().context("standard input cannot be read")?;
     }
     let evidence = &what.evidence;
     fs::create_dir_all(evidence)
@@ -59,6 +59,7 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
 /// The images of the manifests that the command is about. What is wrong with those, the command itself says.
 fn images(config: &Config, what: &What) -> Result<Vec<String>, Problem> {
     let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+    what.apply_values();
     let mut images = BTreeSet::new();
     let named = what.names_given();
     let systems =
@@ -76,7 +77,7 @@ fn images(config: &Config, what: &What) -> Result<Vec<String>, Problem> {
 fn reads(config: &Config, file: Option<&Path>, what: &What) -> Vec<PathBuf> {
     let mut all = what.reads();
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config::FILE)).filter(|path| path.is_file())));
-    all.extend(config.systems.values().flat_map(|system| [system.features.clone(), crate::manifest::home(&system.manifests)]));
+    all.extend(config.systems.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
     all.extend(config.registries.authorities.iter().cloned());
     if home::is_checkout(Path::new("")) {

@@ -69,7 +69,14 @@ impl Container {
                 host.masked_paths = Some(Vec::new());
                 host.readonly_paths = Some(Vec::new());
             });
-        let container = request.start().await.map_err(|error| DockerError::not_started(&error))?;
+        let container = match request.start().await {
+            Ok(container) => container,
+            Err(error) => {
+                // If Docker has stopped meanwhile, that is the cause.
+                super::connect().await?;
+                return Err(DockerError::not_started(&error));
+            }
+        };
         let leash = attach(&docker, container.id(), ["/bin/sh", "-c", LEASH].map(String::from).to_vec(), Vec::new()).await?.1;
         Ok(Self { docker, container, _leash: leash })
     }
