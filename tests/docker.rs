@@ -2,6 +2,12 @@
 //!
 //! Needs Docker and a static busybox. The image is made from the program under test and the programs of this machine.
 
+#[path = "docker/compose.rs"]
+mod compose;
+#[path = "support/documents.rs"]
+mod documents;
+#[path = "support/mcp.rs"]
+mod mcp;
 #[path = "support/report.rs"]
 mod report;
 
@@ -24,19 +30,24 @@ static READY: Mutex<bool> = Mutex::new(false);
 fn ready() -> MutexGuard<'static, bool> {
     let mut ready = READY.lock().unwrap_or_else(PoisonError::into_inner);
     if !*ready {
-        let folder = tempfile::tempdir().expect("a folder");
         let id = || docker(&["image", "ls", "--quiet", "--no-trunc", IMAGE]);
         let before = id();
-        let mut images = Command::new("ci/images");
-        images.arg(folder.path()).arg(IMAGE).env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
-        let archive = succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR")));
-        docker(&["load", "--input", archive.trim()]);
+        load(IMAGE);
         if !before.is_empty() && before != id() {
             docker(&["image", "rm", before.trim()]);
         }
         *ready = true;
     }
     ready
+}
+
+/// Makes the image from the programs of this machine, and loads it into Docker.
+fn load(image: &str) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut images = Command::new("ci/images");
+    images.arg(folder.path()).arg(image).env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
+    let archive = succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR")));
+    docker(&["load", "--input", archive.trim()]);
 }
 
 fn succeeds(command: &mut Command) -> String {
@@ -74,8 +85,26 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     runtime.block_on(met).expect("it holds in time");
 }
 
+/// Waits until a Redis runs in our container, and gives the container's id.
+fn container_with_redis() -> String {
+    let container = || docker(&["ps", "--quiet", "--filter", &format!("label={LABEL}")]).trim().to_owned();
+    until("a Redis in the container", || {
+        let id = container();
+        !id.is_empty() && docker(&["top", &id]).contains("redis-server")
+    });
+    container()
+}
+
 fn told(output: &Output) -> String {
     format!("{:?}\n{}{}", output.status, String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+#[test]
+fn in_docker_every_document_holds() {
+    let _alone = ready();
+    let before = left();
+    documents::hold_on("docker");
+    assert_eq!(left(), before, "something of ours stays in Docker");
 }
 
 #[test]
@@ -113,10 +142,7 @@ fn in_docker_a_killed_or_interrupted_run_leaves_nothing() {
         let folder = tempfile::tempdir().expect("a folder");
         let mut run = program(&["verify", "aikernel", "--target", "docker", "--evidence"]);
         let mut run = run.arg(folder.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the program starts");
-        until("a Redis in the container", || {
-            let container = docker(&["ps", "--quiet", "--filter", &format!("label={LABEL}")]);
-            !container.is_empty() && docker(&["top", container.trim()]).contains("redis-server")
-        });
+        container_with_redis();
         succeeds(Command::new("kill").args(["-s", signal, &run.id().to_string()]));
         assert_eq!(run.wait().expect("it ends").code(), code);
         until("the container to be gone", || left() == before);
@@ -134,6 +160,49 @@ fn in_docker_manifests_come_by_standard_input() {
     let output = run.arg(folder.path()).stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
     assert_eq!(output.status.code(), Some(0), "{}", told(&output));
     assert!(told(&output).contains("container killed"), "{}", told(&output));
+}
+
+#[test]
+fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
+    // No registry answers at this address.
+    let (base, built) = ("redis:7-conformance-test", "127.0.0.1:1/shop/redis:dev");
+    let _alone = ready();
+    let folder = tempfile::tempdir().expect("a folder");
+    let (file, recipe) = (folder.path().join("pod.yaml"), folder.path().join("Dockerfile"));
+    let pod = serde_json::json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "redis" }, "spec": {
+        "containers": [{ "name": "redis", "image": built, "volumeMounts": [{ "name": "data", "mountPath": "/data" }] }],
+        "volumes": [{ "name": "data", "emptyDir": {} }],
+    }});
+    fs::write(&file, pod.to_string()).expect("written");
+    load(base);
+    let runs = [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")].map(|(appendonly, manifests, expected)| {
+        let command = ["redis-server", "--protected-mode", "no", "--appendonly", appendonly];
+        fs::write(&recipe, format!("FROM {base}\nLABEL redis-conformance.io/stands-for=\"\"\nCMD {command:?}\n")).expect("written");
+        succeeds(Command::new("docker").args(["build", "--tag", built, "-"]).stdin(fs::File::open(&recipe).expect("a file")));
+        let mut run = program(&["verify", manifests, "--event", "container-killed", "--target", "docker"]);
+        run.current_dir(folder.path()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
+        let output = run.stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
+        docker(&["image", "rm", built]);
+        (output, expected)
+    });
+    docker(&["image", "rm", base]);
+    for (output, expected) in runs {
+        assert!(output.status.success() && told(&output).contains(expected), "not {expected}: {}", told(&output));
+    }
+}
+
+#[test]
+fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
+    let _alone = ready();
+    let before = left();
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut run = program(&["verify", "aikernel", "--target", "docker", "--evidence"]);
+    let run = run.arg(folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
+    docker(&["kill", &container_with_redis()]);
+    let output = run.wait_with_output().expect("it ends");
+    assert_eq!(output.status.code(), Some(3), "{}", told(&output));
+    assert!(told(&output).contains("the container ended before the run did"), "{}", told(&output));
+    until("the container to be gone", || left() == before);
 }
 
 #[test]

@@ -1,43 +1,20 @@
 //! The features on the local target, and their mutants, by the program as a user runs it.
 
+#[path = "support/documents.rs"]
+mod documents;
 #[path = "support/report.rs"]
 mod report;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::Value;
+use documents::{is_only_undecided, run};
 use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::{Mutex, PoisonError},
 };
 
-/// Where evidence outlives a test that fails; the program keeps that of its last runs there.
-const EVIDENCE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/features");
-
-/// Runs the program in the checkout and reads its JSON.
-fn run(arguments: &[&str]) -> (Option<i32>, Value) {
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
-        .args(arguments)
-        .args(["--format", "json", "--evidence", EVIDENCE])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("the program");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?} gives no report ({error}): {stderr}"));
-    println!("{arguments:?} ends with {:?}; its evidence is in {EVIDENCE}", output.status.code());
-    (output.status.code(), report)
-}
-
 /// One after the other: each fills the machine by itself.
 static MACHINE: Mutex<()> = Mutex::new(());
-
-/// Whether nothing is wrong with a guarantee but that a Sentinel waited for a busy disk: for thirty seconds it then takes part in no failover,
-/// which says nothing of the promise. It is tried again while nothing else runs.
-fn is_only_undecided(scenarios: &[(String, String)]) -> bool {
-    let is_undecided = |(outcome, words): &(String, String)| outcome == "broken" && words.contains("TILT mode");
-    let is_fine = |(outcome, _): &(String, String)| outcome == "passed" || outcome == "unsupported";
-    scenarios.iter().any(is_undecided) && scenarios.iter().all(|scenario| is_undecided(scenario) || is_fine(scenario))
-}
 
 #[test]
 fn a_second_try_never_hides_what_failed() {
@@ -52,27 +29,7 @@ fn a_second_try_never_hides_what_failed() {
 #[test]
 fn every_guarantee_of_every_document_holds_on_this_machine() {
     let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
-    // More Redis at once keep both processors of a small machine busy, and Sentinels waiting.
-    let (mut code, report) = run(&["verify", "mcp", "agentsmith", "aikernel", "--jobs", "12"]);
-    let mut outcomes = report::outcomes(&report);
-    let undecided: Vec<String> = outcomes.iter().filter(|(_, all)| is_only_undecided(all)).map(|(id, _)| id.clone()).collect();
-    if !undecided.is_empty() {
-        let chosen = undecided.iter().flat_map(|guarantee| ["--guarantee", guarantee]);
-        let (code_of_these, report) = run(&["verify", "aikernel", "--jobs", "1"].into_iter().chain(chosen).collect::<Vec<_>>());
-        // Any other code than that of broken scenarios stands.
-        code = if code == Some(3) { code_of_these } else { code };
-        outcomes.extend(report::outcomes(&report));
-    }
-    for (guarantee, scenarios) in &outcomes {
-        for (outcome, words) in scenarios {
-            // A machine without memory limits or other users says so; nothing else may stand between a promise and its proof.
-            assert!(outcome == "passed" || outcome == "unsupported", "{guarantee} {outcome}: {words}");
-        }
-        assert!(scenarios.iter().any(|(outcome, _)| outcome == "passed"), "{guarantee} is not proven at all here");
-    }
-    assert_eq!(code, Some(0));
-    let of = |prefix: &str| outcomes.keys().filter(|id| id.starts_with(prefix)).count();
-    assert_eq!((of("MCP-P"), of("MCP-R"), of("MCP-S"), of("BUS-"), of("HA-")), (15, 5, 9, 15, 27), "{:?}", outcomes.keys());
+    documents::hold_on("local");
 }
 
 #[test]

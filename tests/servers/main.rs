@@ -2,6 +2,8 @@
 
 mod cache_client;
 mod dispatcher;
+#[path = "../support/mcp.rs"]
+mod mcp;
 mod mcp_server;
 mod object_store;
 mod processes;

@@ -235,6 +235,8 @@ fn configuration(image: &Image, names: &reference::Names, layer: &str) -> Value 
     json!({
         "architecture": architecture(),
         "config": config,
+        // Docker Compose 1 looks here for the volumes that a recreated container keeps.
+        "container_config": { "Volumes": config.get("Volumes") },
         "created": CREATED,
         "history": [{ "created": CREATED, "created_by": format!("redis-conformance image {}", names.familiar) }],
         "os": "linux",

@@ -1,0 +1,57 @@
+//! Runs the built-in documents as a user does, on this machine or in Docker.
+
+use crate::report;
+use serde_json::Value;
+use std::process::Command;
+
+/// Where evidence outlives a test that fails; the program keeps that of its last runs there.
+const EVIDENCE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/features");
+
+/// Runs the program in the checkout and reads its JSON.
+pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
+    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .args(arguments)
+        .args(["--format", "json", "--evidence", EVIDENCE])
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .expect("the program");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?} gives no report ({error}): {stderr}"));
+    println!("{arguments:?} ends with {:?}; its evidence is in {EVIDENCE}", output.status.code());
+    (output.status.code(), report)
+}
+
+/// Whether nothing is wrong with a guarantee but that a Sentinel waited for a busy disk: for thirty seconds it then takes part in no failover,
+/// which says nothing of the promise. It is tried again while nothing else runs.
+pub(crate) fn is_only_undecided(scenarios: &[(String, String)]) -> bool {
+    let is_undecided = |(outcome, words): &(String, String)| outcome == "broken" && words.contains("TILT mode");
+    let is_fine = |(outcome, _): &(String, String)| outcome == "passed" || outcome == "unsupported";
+    scenarios.iter().any(is_undecided) && scenarios.iter().all(|scenario| is_undecided(scenario) || is_fine(scenario))
+}
+
+/// Asserts that every guarantee of every document holds on the target.
+pub(crate) fn hold_on(target: &str) {
+    // More Redis at once keep both processors of a small machine busy, and Sentinels waiting.
+    let (mut code, report) = run(&["verify", "mcp", "agentsmith", "aikernel", "--target", target, "--jobs", "12"]);
+    assert_eq!(report["run"]["target"], target);
+    let mut outcomes = report::outcomes(&report);
+    let undecided: Vec<String> = outcomes.iter().filter(|(_, all)| is_only_undecided(all)).map(|(id, _)| id.clone()).collect();
+    if !undecided.is_empty() {
+        let chosen = undecided.iter().flat_map(|guarantee| ["--guarantee", guarantee]);
+        let (code_of_these, report) =
+            run(&["verify", "aikernel", "--target", target, "--jobs", "1"].into_iter().chain(chosen).collect::<Vec<_>>());
+        // Any other code than that of broken scenarios stands.
+        code = if code == Some(3) { code_of_these } else { code };
+        outcomes.extend(report::outcomes(&report));
+    }
+    for (guarantee, scenarios) in &outcomes {
+        for (outcome, words) in scenarios {
+            // A machine without memory limits or other users says so; nothing else may stand between a promise and its proof.
+            assert!(outcome == "passed" || outcome == "unsupported", "{guarantee} {outcome}: {words}");
+        }
+        assert!(scenarios.iter().any(|(outcome, _)| outcome == "passed"), "{guarantee} is not proven at all on {target}");
+    }
+    assert_eq!(code, Some(0));
+    let of = |prefix: &str| outcomes.keys().filter(|id| id.starts_with(prefix)).count();
+    assert_eq!((of("MCP-P"), of("MCP-R"), of("MCP-S"), of("BUS-"), of("HA-")), (15, 5, 9, 15, 27), "{:?}", outcomes.keys());
+}
