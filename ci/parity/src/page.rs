@@ -8,12 +8,11 @@ use std::fmt::Write as _;
 
 const HEAD: &str = "\
 <!-- Made from a run of ci/parity/run; run it to make this page anew. Reasons stand in ci/parity/reasons.tsv. -->
-# Parity of `local`, `kind` and `docker`
+# Parity of targets
 
-Every scenario and every mutant runs from the same manifests on this machine (`local`, *here*) and on a cluster of kind (`kind`, *there*),
-and must come to the same outcome. Where one does not, the cluster is right, and the difference is mended or explained. What is broken
-has told nothing, so that it is never the same as anything.
-The scenarios also run in a container of Docker (`docker`).
+The same manifests must give the same outcome on this machine (`local`, *here*) and on a kind cluster (`kind`, *there*). If they differ, the
+cluster is right, and the difference is fixed or explained. A broken run never counts as the same.
+[Scenarios](parity.md) and [mutants](parity-of-mutants.md) have a page each. Scenarios also run in Docker.
 ";
 
 /// The page.
@@ -43,7 +42,12 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
         comparison.only_here().map(|(pair, lacking)| one_sided(pair, pair.outcomes()[0], lacking)),
     );
     page += "\n## The same\n\n";
-    page += &table("| guarantee | scenarios | mutants | killed there by another step |\n|---|---|---|---|\n", guarantees(comparison));
+    let columns = comparison.halves.iter().map(|half| match half {
+        Half::Scenarios => (" scenarios |", "---|"),
+        Half::Mutants => (" mutants | killed there by another step |", "---|---|"),
+    });
+    let (names, rules): (String, String) = columns.unzip();
+    page += &table(&format!("| guarantee |{names}\n|---|{rules}\n"), guarantees(comparison));
     page
 }
 
@@ -107,7 +111,11 @@ fn guarantees(comparison: &Comparison<'_>) -> impl Iterator<Item = String> {
         let killers = of(Half::Mutants).filter_map(|pair| pair.killers().map(|steps| (pair, steps)));
         let killers: Vec<String> =
             killers.map(|(pair, [here, there])| format!("{}: “{}” here, “{}” there", subject(pair), plain(here), plain(there))).collect();
-        format!("| {id} | {} | {} | {} |", outcomes(of(Half::Scenarios)), outcomes(of(Half::Mutants)), killers.join("; "))
+        let cells = comparison.halves.iter().map(|&half| match half {
+            Half::Scenarios => format!(" {} |", outcomes(of(half))),
+            Half::Mutants => format!(" {} | {} |", outcomes(of(half)), killers.join("; ")),
+        });
+        format!("| {id} |{}", cells.collect::<String>())
     })
 }
 
@@ -296,6 +304,7 @@ What local shows and kind cannot.
         let [_, mutants] = example();
         let page = page(&Comparison::of(&[mutants], &[]).expect("a comparison"), &Comparison::of(&[], &[]).expect("none"));
         assert!(page.contains("| | mutants |\n|---|---:|\n| the same | 2 |\n"), "{page}");
+        assert!(page.contains("| guarantee | mutants | killed there by another step |\n|---|---|---|\n| A-1 | 2 killed |"), "{page}");
     }
 
     #[test]
