@@ -36,11 +36,17 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
         "| guarantee | scenario or mutant | outcome there | what local lacks |\n|---|---|---|---|\n",
         comparison.only_there().map(|(pair, lacking)| one_sided(pair, pair.outcomes()[1], lacking)),
     );
-    page += "\n## Only here\n\nWhat local shows and kind cannot.\n\n";
+    page += "\n## Only here\n\nWhat local shows and another target cannot.\n\n";
     page += &table(
         "| guarantee | scenario or mutant | outcome here | what kind lacks |\n|---|---|---|---|\n",
         comparison.only_here().map(|(pair, lacking)| one_sided(pair, pair.outcomes()[0], lacking)),
     );
+    if docker.only_here().next().is_some() {
+        page += &table(
+            "\n| guarantee | scenario | outcome here | what Docker lacks |\n|---|---|---|---|\n",
+            docker.only_here().map(|(pair, lacking)| one_sided(pair, pair.outcomes()[0], lacking)),
+        );
+    }
     page += "\n## The same\n\n";
     let columns = comparison.halves.iter().map(|half| match half {
         Half::Scenarios => (" scenarios |", "---|"),
@@ -166,8 +172,9 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
     for (pair, lacking) in comparison.only_there() {
         let _ = writeln!(text, "{}: {} only there; local lacks {lacking}", named(pair), pair.outcomes()[1]);
     }
+    let other = reports.first().map(|[_, other]| other.target.to_string()).unwrap_or_default();
     for (pair, lacking) in comparison.only_here() {
-        let _ = writeln!(text, "{}: {} only here; kind lacks {lacking}", named(pair), pair.outcomes()[0]);
+        let _ = writeln!(text, "{}: {} only here; {other} lacks {lacking}", named(pair), pair.outcomes()[0]);
     }
     for reason in &comparison.stale {
         let [here, there] = reason.outcomes;
@@ -286,7 +293,7 @@ What kind shows and local cannot; at most 10 rows.
 
 ## Only here
 
-What local shows and kind cannot.
+What local shows and another target cannot.
 
 | guarantee | scenario or mutant | outcome here | what kind lacks |
 |---|---|---|---|
@@ -298,6 +305,16 @@ What local shows and kind cannot.
 |---|---|---|---|
 | A-1 | 1 passed, 1 failed | 2 killed | mutant `m`: “Then x” here, “And y” there |
 ";
+
+    #[test]
+    fn what_docker_lacks_is_named() {
+        let reports = [[("local", Target::Local, passed()), ("docker", Target::Docker, unsupported("memory-limit"))]
+            .map(|(name, target, outcome)| report(&verified(name, &[("a", outcome)]), Half::Scenarios, target))];
+        let docker = Comparison::of(&reports, &[]).expect("a comparison");
+        let page = page(&Comparison::of(&[], &[]).expect("none"), &docker);
+        assert!(page.contains("what Docker lacks |\n|---|---|---|---|\n| A-1 | a | passed | memory-limit |"), "{page}");
+        assert!(lines(&docker, &reports).contains("docker lacks memory-limit"));
+    }
 
     #[test]
     fn of_one_half_nothing_is_said_of_the_other() {
