@@ -132,6 +132,7 @@ impl Pod<'_> {
                 Source::Named(name) => self.claim(&name, &target, read_only, &place),
                 Source::Path(path) => {
                     let path = files::normal(&self.project.folder.join(&path));
+                    let path = if path.as_os_str().is_empty() { PathBuf::from(".") } else { path };
                     match is_for_data(&path).map(|is_for_data| is_for_data || path.is_dir() && content(&path).is_err()) {
                         Ok(true) => self.claim(&format!("folder-{}", path.display()), &target, read_only, &place),
                         _ => self.files("ConfigMap", &path, &target, read_only, &place),
