@@ -147,14 +147,14 @@ fn a_mount_below_the_data_directory_is_no_place_for_the_data() {
 fn the_configuration_is_read_wherever_it_is(#[case] container: &str) {
     let container = format!("{container}\nvolumeMounts: [{{name: conf, mountPath: /etc/redis}}, {{name: claim, mountPath: /data}}]");
     let redis = redis(&container);
-    assert_eq!(redis.port, 7000);
+    assert_eq!(redis.server.port, 7000);
     assert_eq!(redis.data.dir, "/data/inner");
     assert!(matches!(redis.data.volume, Volume::Claim { .. }));
-    assert!(redis.config.is_on("appendonly", false));
-    assert_eq!(redis.config.bytes("maxmemory"), Some(100 << 20));
-    assert_eq!(redis.config.files, ["/etc/redis/redis.conf", "/etc/redis/more.conf"]);
+    assert!(redis.server.config.is_on("appendonly", false));
+    assert_eq!(redis.server.config.bytes("maxmemory"), Some(100 << 20));
+    assert_eq!(redis.server.config.files, ["/etc/redis/redis.conf", "/etc/redis/more.conf"]);
     let line = deployment(&container).lines().position(|line| line.contains("appendonly yes")).unwrap() as u64 + 1;
-    assert_eq!(redis.config.setting("appendonly").unwrap().place.line, line);
+    assert_eq!(redis.server.config.setting("appendonly").unwrap().place.line, line);
 }
 
 #[rstest]
@@ -275,23 +275,23 @@ spec:
 fn everything_that_belongs_to_redis_is_found_around_it() {
     let roles = roles(SENTINEL);
     let redis = &roles.redis[0];
-    assert_eq!(redis.replicas, Some(3));
+    assert_eq!(redis.server.replicas, Some(3));
     assert_eq!(redis.data.volume, Volume::Template { name: "data".to_owned() });
     assert_eq!(
-        redis.services.iter().map(|service| (service.key.to_string(), service.port, service.headless)).collect::<Vec<_>>(),
+        redis.server.services.iter().map(|service| (service.key.to_string(), service.port, service.headless)).collect::<Vec<_>>(),
         [("Service default/redis".to_owned(), 6379, true)]
     );
     assert_eq!((redis.budgets.len(), redis.policies.len()), (1, 1));
     assert_eq!(redis.password.as_ref().unwrap().value.as_deref(), Some("secret"));
     let sentinel = &roles.sentinels[0];
-    assert_eq!((sentinel.port, sentinel.services[0].port), (5000, 26379));
+    assert_eq!((sentinel.server.port, sentinel.server.services[0].port), (5000, 26379));
     let monitor = &sentinel.monitors[0];
     assert_eq!(
         (monitor.host.as_str(), monitor.quorum, monitor.down_after, monitor.failover_timeout),
         ("redis-0.redis", Some(2), 5000, 180_000)
     );
     assert_eq!(monitor.place.line, 24);
-    assert_eq!(sentinel.config.setting("port").unwrap().place.line, 18);
+    assert_eq!(sentinel.server.config.setting("port").unwrap().place.line, 18);
     assert_eq!(roles.exporters[0].port, 9121);
 }
 
@@ -315,9 +315,9 @@ fn clients_are_known_by_the_addresses_that_they_are_given() {
 #[test]
 fn arguments_know_their_own_lines() {
     let redis = redis("image: redis:7\nargs:\n- --appendonly\n- 'no'\n- --save\n- ''");
-    let line = |name: &str| redis.config.setting(name).unwrap().place.line;
+    let line = |name: &str| redis.server.config.setting(name).unwrap().place.line;
     assert_eq!(line("save"), line("appendonly") + 2);
-    assert_eq!(redis.config.saves(), []);
+    assert_eq!(redis.server.config.saves(), []);
 }
 
 /// A Deployment whose container runs a script, with a password from a Secret, a port from the cluster, and arguments.
@@ -368,8 +368,8 @@ fn a_start_script_is_followed_to_its_server(#[case] script: &str) {
     let roles = roles(&scripted(script));
     assert_eq!(roles.redis.len(), 1, "{roles:#?}");
     let redis = &roles.redis[0];
-    assert!(redis.config.is_on("appendonly", false));
-    assert_eq!((redis.port, redis.config.unknown("port")), (6379, None));
+    assert!(redis.server.config.is_on("appendonly", false));
+    assert_eq!((redis.server.port, redis.server.config.unknown("port")), (6379, None));
     let password = redis.password.as_ref().unwrap();
     assert_eq!(password.value.as_deref(), Some("p/w+="));
     assert_eq!(password.source.as_ref().map(|(key, entry)| format!("{key} {entry}")).as_deref(), Some("Secret default/auth password"));
@@ -380,8 +380,8 @@ fn a_start_script_is_followed_to_its_server(#[case] script: &str) {
 fn words_that_a_script_hands_on_keep_their_lines() {
     let manifest = scripted("program=$1\nshift\nexec \"$program\" --port 7000 \"$@\"");
     let redis = roles(&manifest).redis.remove(0);
-    assert_eq!(redis.config.setting("port").unwrap().place.line, line_of(&manifest, "--port 7000"));
-    assert_eq!(redis.config.setting("appendonly").unwrap().place.line, line_of(&manifest, "args: [redis-server"));
+    assert_eq!(redis.server.config.setting("port").unwrap().place.line, line_of(&manifest, "--port 7000"));
+    assert_eq!(redis.server.config.setting("appendonly").unwrap().place.line, line_of(&manifest, "args: [redis-server"));
 }
 
 #[rstest]
@@ -398,8 +398,8 @@ fn words_that_a_script_hands_on_keep_their_lines() {
 fn what_only_the_running_container_knows_is_told_with_its_line(#[case] script: &str, #[case] setting: &str, #[case] at: &str) {
     let manifest = scripted(script);
     let redis = roles(&manifest).redis.remove(0);
-    let unknown = if setting == "dir" { redis.unknown_dir } else { redis.config.unknown(setting) };
-    let unknown = unknown.unwrap_or_else(|| panic!("{setting} is thought to be known: {:#?}", redis.config));
+    let unknown = if setting == "dir" { redis.unknown_dir } else { redis.server.config.unknown(setting) };
+    let unknown = unknown.unwrap_or_else(|| panic!("{setting} is thought to be known: {:#?}", redis.server.config));
     // A file of a ConfigMap is told by the line above it, a command by its own.
     assert!((line_of(&manifest, at) - 1..=line_of(&manifest, at)).contains(&unknown.place.line), "{unknown:?}");
 }
@@ -413,7 +413,7 @@ fn what_only_the_running_container_knows_is_told_with_its_line(#[case] script: &
 fn of_several_ways_the_likely_one_is_taken(#[case] script: &str, #[case] port: u16) {
     let roles = roles(&scripted(script));
     assert!(roles.sentinels.is_empty(), "{roles:#?}");
-    assert_eq!(roles.redis[0].port, port);
+    assert_eq!(roles.redis[0].server.port, port);
 }
 
 #[test]
@@ -443,7 +443,7 @@ spec: {{ports: [{{port: 6379}}]}}
 ",
         field.trim_start_matches("    ")
     );
-    assert_eq!(roles(&text).redis[0].config.unknown("port").is_some(), unknown);
+    assert_eq!(roles(&text).redis[0].server.config.unknown("port").is_some(), unknown);
 }
 
 #[tokio::test]
@@ -452,10 +452,10 @@ async fn redis_of_the_overlay_with_a_password_is_found_with_its_password() {
     let set = ManifestSet::load(&overlay).await.unwrap();
     let roles = Roles::of(&set);
     let [redis] = &roles.redis[..] else { panic!("{roles:#?}") };
-    assert_eq!((redis.port, redis.services.len(), redis.config.value("appendfsync")), (6379, 1, Some("always")));
+    assert_eq!((redis.server.port, redis.server.services.len(), redis.server.config.value("appendfsync")), (6379, 1, Some("always")));
     let (source, key) = redis.password.as_ref().and_then(|password| password.source.clone()).unwrap();
     assert!(source.kind == "Secret" && source.name.starts_with("redis-password-") && key == "password", "{source}");
-    assert!(redis.config.unknown("port").is_none() && redis.unknown_dir.is_none() && redis.hidden_start.is_none());
+    assert!(redis.server.config.unknown("port").is_none() && redis.unknown_dir.is_none() && redis.hidden_start.is_none());
 }
 
 #[tokio::test]
@@ -464,10 +464,12 @@ async fn whoever_speaks_tls_alone_is_reached_by_it_and_names_its_authority() {
     let set = ManifestSet::load(&overlay).await.unwrap();
     let roles = Roles::of(&set);
     let ([redis], [sentinel]) = (&roles.redis[..], &roles.sentinels[..]) else { panic!("{roles:#?}") };
-    for ((port, tls), services, expected) in [(redis.entrance(), &redis.services, 6379), (sentinel.entrance(), &sentinel.services, 26379)] {
+    for ((port, tls), services, expected) in
+        [(redis.server.entrance(), &redis.server.services, 6379), (sentinel.server.entrance(), &sentinel.server.services, 26379)]
+    {
         let (authority, key) = tls.and_then(|tls| tls.authority.clone()).unwrap();
         assert_eq!((port, authority.kind.as_str(), authority.name.as_str(), key.as_str()), (expected, "Secret", "redis-tls", "ca.crt"));
         assert!(services.len() == 2 && services.iter().all(|service| service.tls), "{services:?}");
     }
-    assert_eq!((redis.port, sentinel.port), (0, 0));
+    assert_eq!((redis.server.port, sentinel.server.port), (0, 0));
 }

@@ -111,7 +111,7 @@ impl Subject {
     /// The Redis of the set that is applied, in its order, each by a name of its own; none where the set cannot be read.
     pub async fn redis(&self) -> Vec<String> {
         let Ok((set, _)) = self.needed().await else { return Vec::new() };
-        let all: Vec<ContainerId> = Roles::of(&set).redis.into_iter().map(|redis| redis.id).collect();
+        let all: Vec<ContainerId> = Roles::of(&set).redis.into_iter().map(|redis| redis.server.id).collect();
         let several = |id: &ContainerId| all.iter().filter(|other| other.workload == id.workload).count() > 1;
         all.iter().map(|id| if several(id) { format!("{}, container {}", id.workload, id.name) } else { id.workload.to_string() }).collect()
     }
@@ -124,10 +124,8 @@ impl Subject {
     async fn weigh(&self) -> usize {
         let Ok((set, _)) = self.needed().await else { return 1 };
         let roles = Roles::of(&set);
-        let redis = roles.redis.iter().map(|redis| (&redis.id.workload, redis.replicas));
-        let sentinels = roles.sentinels.iter().map(|sentinel| (&sentinel.id.workload, sentinel.replicas));
         // Several may be in the same pod.
-        let pods: BTreeMap<_, _> = redis.chain(sentinels).collect();
+        let pods: BTreeMap<_, _> = roles.servers().map(|server| (&server.id.workload, server.replicas)).collect();
         let all: u64 = pods.into_values().map(|replicas| replicas.unwrap_or(1)).sum();
         usize::try_from(all).unwrap_or(usize::MAX).max(1)
     }

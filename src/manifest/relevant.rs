@@ -22,8 +22,7 @@ impl ManifestSet {
     /// The objects that Redis needs; all of them where nothing runs Redis.
     #[must_use]
     pub fn relevant(&self, roles: &Roles) -> Relevant {
-        let servers = roles.redis.iter().map(|redis| &redis.id).chain(roles.sentinels.iter().map(|sentinel| &sentinel.id));
-        let servers: BTreeSet<&ObjectKey> = servers.map(|id| &id.workload).collect();
+        let servers: BTreeSet<&ObjectKey> = roles.servers().map(|server| &server.id.workload).collect();
         if servers.is_empty() {
             return Relevant { set: self.clone(), left_alone: None, missing: BTreeSet::new() };
         }

@@ -140,7 +140,7 @@ fn scaler_of<'set>(set: &'set ManifestSet, workload: &ObjectKey) -> Option<&'set
 async fn its_image_is(world: &mut World, image: String) -> Step {
     let (workload, redis) = redis(world)?;
     // `docker.io/library/redis` is what `redis` stands for, and a digest only pins what the tag names.
-    let named = ImageRef { digest: None, ..redis.role.id.image.clone() };
+    let named = ImageRef { digest: None, ..redis.role.server.id.image.clone() };
     if named == ImageRef::parse(&image) {
         return Ok(());
     }

@@ -29,12 +29,12 @@ impl Stage {
     /// `redis-cli` in Redis' own container, with its port and its password if it has one: what it says, or with what it fails.
     pub(super) async fn redis_cli(&mut self, container: &ContainerRef, words: &[&str]) -> Step<Result<String, String>> {
         let (password, role) = (self.password()?, self.redis()?.role);
-        let (port, tls) = role.entrance();
+        let (port, tls) = role.server.entrance();
         let port = port.to_string();
         let mut command = vec!["redis-cli", "-p", &port, "--no-auth-warning"];
         if tls.is_some() {
             command.push("--tls");
-            command.extend(role.config.value("tls-ca-cert-file").into_iter().flat_map(|path| ["--cacert", path]));
+            command.extend(role.server.config.value("tls-ca-cert-file").into_iter().flat_map(|path| ["--cacert", path]));
         }
         if let Some(password) = &password {
             command.extend(["-a", password.expose()]);
@@ -129,7 +129,7 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     let Some((host, port)) = redis.service_address() else {
         return Err(Failure::violated(format!(
             "no Service leads to port {} of {}: its selector or its target port leads elsewhere",
-            redis.role.entrance().0,
+            redis.role.server.entrance().0,
             redis.workload
         )));
     };
@@ -395,7 +395,7 @@ fn field<'text>(status: &'text str, name: &str) -> &'text str {
 
 /// An address for a step that names host and port itself.
 async fn address(world: &mut World, host: &str, port: u16) -> Step<Endpoint> {
-    let tls = world.stage.trusted(world.stage.redis()?.role.entrance().1).await?;
+    let tls = world.stage.trusted(world.stage.redis()?.role.server.entrance().1).await?;
     Ok(Endpoint { host: host.to_owned(), port, password: world.stage.password()?, tls, ..Endpoint::default() })
 }
 
@@ -447,7 +447,7 @@ async fn redis_may_not_write(world: &mut World) -> Step {
                     }
                 }
                 // A Redis that keeps its log in a file of its own takes its reason with it.
-                if redis.role.config.value("logfile").is_some_and(|file| !file.is_empty())
+                if redis.role.server.config.value("logfile").is_some_and(|file| !file.is_empty())
                     && let Some(obstacle) = hopeless(pod, &redis.container, 2).filter(|obstacle| obstacle.ending.is_some())
                 {
                     return Ok(Look::Ready(format!("{}; why stands in its log file alone", obstacle.words.trim_end_matches([':', ' ']))));

@@ -36,7 +36,7 @@ pub(crate) fn of(scenario: &Scenario) -> Chain {
     let set = fs::read_to_string(&file).ok().and_then(|text| ManifestSet::parse(&text, &file).ok());
     let Some(set) = set else { return Chain::default() };
     let roles = Roles::of(&set);
-    let Some(id) = roles.redis.first().map(|redis| &redis.id) else { return Chain::default() };
+    let Some(id) = roles.redis.first().map(|redis| &redis.server.id) else { return Chain::default() };
     let Some(object) = set.get(&id.workload) else { return Chain::default() };
     let container = object.json.pointer(&id.pointer).cloned().unwrap_or_default();
     let pod = id.pointer.rsplit_once("/containers/").and_then(|(pod, _)| object.json.pointer(pod)).cloned().unwrap_or_default();

@@ -124,7 +124,7 @@ impl Version {
             .iter()
             .find(|(_, words)| words.contains(" is defined again at "))
             .map(|(place, words)| format!("{place}: {words}"));
-        let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.id.workload).collect();
+        let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
         let claims = redis.iter().flat_map(|key| claims(&whole, key)).collect();
         let redis = redis.into_iter().map(ToString::to_string).collect();
         Ok(Some(State { content, places, redis, claims, missing: needed.missing, twice }))

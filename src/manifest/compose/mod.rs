@@ -119,7 +119,7 @@ impl Project {
         }
         set.remarks.extend(left_out.into_values().map(|(place, words)| (place, format!("{words}; it is left out"))));
         for redis in &roles.redis {
-            self.around(&mut set, &redis.id.workload, redis.port, &redis.data.dir, redis.data.volume == Volume::Container);
+            self.around(&mut set, &redis.server.id.workload, redis.server.port, &redis.data.dir, redis.data.volume == Volume::Container);
             if let Some(claim) = storage::claim_for_mixed_folder(&mut set, redis) {
                 set.objects.push(claim);
                 set.settle();

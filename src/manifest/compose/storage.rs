@@ -81,7 +81,7 @@ fn claim(name: &str, place: &Place) -> Object {
 /// Where Redis writes into a mounted folder that has other files too, replaces that mount by a claim with copies of them. Gives the claim.
 pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
     let (volumes, data) = (format!("{POD}/volumes"), &redis.data);
-    let deployment = set.get(&redis.id.workload)?;
+    let deployment = set.get(&redis.server.id.workload)?;
     let from = deployment.at(&data.mount).filter(|mount| mount["readOnly"] == false)?["name"].clone();
     let name = list(&deployment.json, &volumes).iter().find(|volume| volume["name"] == from)?["configMap"]["name"].as_str()?.to_owned();
     let files = set.of_kind("ConfigMap").find(|files| files.name() == name)?;
@@ -89,10 +89,10 @@ pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Op
     let below = Path::new(&data.dir).strip_prefix(&data.mount_path).ok()?;
     script.push(format!("mkdir -p {}", shlex::try_quote(&format!("/to/{}", below.display())).ok()?));
     let copy = json!({
-        "name": "copy-data", "image": deployment.at(&format!("{}/image", redis.id.pointer)), "command": ["sh", "-ec", script.join("\n")],
+        "name": "copy-data", "image": deployment.at(&format!("{}/image", redis.server.id.pointer)), "command": ["sh", "-ec", script.join("\n")],
         "volumeMounts": [{ "name": from, "mountPath": "/from" }, { "name": "data", "mountPath": "/to" }],
     });
-    let deployment = set.objects.iter_mut().find(|object| object.key() == redis.id.workload)?;
+    let deployment = set.objects.iter_mut().find(|object| object.key() == redis.server.id.workload)?;
     append(deployment, &format!("{POD}/initContainers"), copy, &data.place);
     append(
         deployment,

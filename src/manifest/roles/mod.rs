@@ -59,9 +59,9 @@ impl std::fmt::Debug for Password {
     }
 }
 
-/// A container that runs Redis or one of its forks.
+/// What Redis and Sentinel have in common: a container, its ports and its configuration.
 #[derive(Clone, Debug)]
-pub struct Redis {
+pub struct Server {
     /// Which container.
     pub id: ContainerId,
     /// How many pods of it are asked for; `None` for one a node.
@@ -74,6 +74,13 @@ pub struct Redis {
     pub services: Vec<ServicePort>,
     /// Its configuration: files, then arguments.
     pub config: Config,
+}
+
+/// A container that runs Redis or one of its forks.
+#[derive(Clone, Debug)]
+pub struct Redis {
+    /// Its container, ports and configuration.
+    pub server: Server,
     /// Why its configuration may be another: a part of the start is in the image, or its script chooses.
     pub hidden_start: Option<Unknown>,
     /// Why the data directory is not known; `None` where it is.
@@ -93,18 +100,8 @@ pub struct Redis {
 /// A container that runs Redis Sentinel.
 #[derive(Clone, Debug)]
 pub struct Sentinel {
-    /// Which container.
-    pub id: ContainerId,
-    /// How many pods of it are asked for; `None` for one a node.
-    pub replicas: Option<u64>,
-    /// The port it listens on without TLS; 0 where that is turned off.
-    pub port: u16,
-    /// TLS, where it speaks that too.
-    pub tls: Option<Tls>,
-    /// Services that lead to one of its ports.
-    pub services: Vec<ServicePort>,
-    /// Its configuration.
-    pub config: Config,
+    /// Its container, ports and configuration.
+    pub server: Server,
     /// The masters that it watches.
     pub monitors: Vec<Monitor>,
 }
@@ -202,13 +199,7 @@ impl Roles {
                 }
             }
         }
-        let services: Vec<ServicePort> = roles
-            .redis
-            .iter()
-            .flat_map(|redis| &redis.services)
-            .chain(roles.sentinels.iter().flat_map(|sentinel| &sentinel.services))
-            .cloned()
-            .collect();
+        let services: Vec<ServicePort> = roles.servers().flat_map(|server| &server.services).cloned().collect();
         for seen in rest {
             let addresses = clients::addresses(&seen.container, &seen.environment, &seen.files, &services);
             let ends = seen.container.init || !seen.container.workload.lasts();
@@ -220,6 +211,11 @@ impl Roles {
             }
         }
         roles
+    }
+
+    /// Every Redis, then every Sentinel.
+    pub fn servers(&self) -> impl Iterator<Item = &Server> {
+        self.redis.iter().map(|redis| &redis.server).chain(self.sentinels.iter().map(|sentinel| &sentinel.server))
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     disk::{Disk, Written},
     environment::{self, Variable},
     mounted::File,
-    script::{Reader, Server, Word, unknown},
+    script::{Launch, Reader, Word, unknown},
     sources::Sources,
 };
 use crate::manifest::{Container, expand};
@@ -22,7 +22,7 @@ pub(super) enum Runs {
 pub(super) struct Start {
     pub(super) runs: Runs,
     /// Its server, where its words lead to one.
-    pub(super) server: Option<Server>,
+    pub(super) server: Option<Launch>,
     /// Why its server may be started otherwise than it seems.
     pub(super) hidden: Option<Unknown>,
     /// A way through its script makes it a replica.
@@ -125,17 +125,17 @@ pub(super) fn start(
     }
 }
 
-fn follows(server: &Server) -> bool {
+fn follows(server: &Launch) -> bool {
     server.arguments.iter().any(|(word, _)| ["--replicaof", "--slaveof"].iter().any(|option| word.starts_with(option)))
 }
 
 /// The server among all that a script names. One that stays goes before one that only helps the start, a master before a replica; where Redis and
 /// Sentinel are both there, the container's ports decide. Of equal ones the one that says most is likely, and then the last, to which a script comes when
 /// nothing is special.
-fn chosen(container: &Container<'_>, servers: Vec<Server>) -> Option<Server> {
+fn chosen(container: &Container<'_>, servers: Vec<Launch>) -> Option<Launch> {
     let ports = container.ports();
     let is_sentinel = ports.contains(&26379) && !ports.contains(&6379);
-    let rank = |server: &Server| (!server.helps, (server.runs == Runs::Sentinel) == is_sentinel, !follows(server), server.arguments.len());
+    let rank = |server: &Launch| (!server.helps, (server.runs == Runs::Sentinel) == is_sentinel, !follows(server), server.arguments.len());
     servers.into_iter().max_by_key(rank)
 }
 

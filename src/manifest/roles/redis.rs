@@ -1,13 +1,13 @@
 //! Puts together what one Redis or Sentinel is: configuration, ports, data, password.
 
 use super::{
-    Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Tls, Unknown, around, conf, data,
+    Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around, conf, data,
     disk::Disk,
     environment, mounted,
     script::{is_open, shown},
     sources::Sources,
 };
-use crate::manifest::{ManifestSet, ObjectKey, Place, Workload};
+use crate::manifest::{Container, ManifestSet, ObjectKey, Place, Workload};
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
@@ -64,8 +64,6 @@ pub(super) fn redis(set: &ManifestSet, seen: &Seen<'_>, disk: &Disk<'_>) -> Redi
     // A port that is not known is most likely the one that the container names; nobody believes it before it has answered.
     let guessed = config.unknown("port").and_then(|_| container.ports().into_iter().next());
     let port = guessed.or_else(|| config.value("port")?.parse().ok()).unwrap_or(6379);
-    let tls = Tls::of(container, &config);
-    let services = around::services_of_both(set, workload, port, tls.as_ref());
     let (working, place) = working(seen);
     let dir = config.value("dir").unwrap_or_default();
     let unknown_dir = config.unknown("dir").or_else(|| {
@@ -80,11 +78,6 @@ pub(super) fn redis(set: &ManifestSet, seen: &Seen<'_>, disk: &Disk<'_>) -> Redi
             .iter()
             .any(|variable| variable.name.ends_with("_REPLICATION_MODE") && matches!(variable.value.as_deref(), Some("slave" | "replica")));
     Redis {
-        id: ContainerId::of(container),
-        replicas: workload.replicas(),
-        port,
-        tls,
-        services,
         password: password(seen, &config),
         hidden_start: seen.start.hidden.clone(),
         data,
@@ -92,7 +85,7 @@ pub(super) fn redis(set: &ManifestSet, seen: &Seen<'_>, disk: &Disk<'_>) -> Redi
         replicates,
         budgets: around::selecting(set, workload, "PodDisruptionBudget", "/spec/selector"),
         policies: around::selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
-        config,
+        server: Server::of(set, container, port, config),
     }
 }
 
@@ -156,7 +149,13 @@ impl ManifestSet {
     }
 }
 
-impl Redis {
+impl Server {
+    fn of(set: &ManifestSet, container: &Container<'_>, port: u16, config: Config) -> Self {
+        let tls = Tls::of(container, &config);
+        let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
+        Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config }
+    }
+
     /// It was found on this port, whatever its manifests seem to say.
     pub fn listens_on(&mut self, port: u16, set: &ManifestSet) {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return };
@@ -166,19 +165,9 @@ impl Redis {
 }
 
 pub(super) fn sentinel(set: &ManifestSet, seen: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
-    let workload = &seen.container.workload;
     let config = config(seen, disk);
     let port = config.value("port").and_then(|value| value.parse().ok()).unwrap_or(26379);
-    let tls = Tls::of(&seen.container, &config);
-    Sentinel {
-        id: ContainerId::of(&seen.container),
-        replicas: workload.replicas(),
-        port,
-        services: around::services_of_both(set, workload, port, tls.as_ref()),
-        tls,
-        monitors: monitors(&config),
-        config,
-    }
+    Sentinel { monitors: monitors(&config), server: Server::of(set, &seen.container, port, config) }
 }
 
 fn monitors(config: &Config) -> Vec<Monitor> {

@@ -24,9 +24,9 @@ const MAX_COMMANDS: usize = 20_000;
 /// A text that grows beyond this is not followed: `A=$A$A` doubles it each time.
 const MAX_TEXT: usize = 1 << 20;
 
-/// A Redis or Sentinel that a container may start.
+/// A command by which a container may start Redis or Sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Server {
+pub(super) struct Launch {
     pub(super) runs: Runs,
     /// What follows its name.
     pub(super) arguments: Vec<Word>,
@@ -46,7 +46,7 @@ pub(super) struct Reader<'r> {
     pub(super) known: BTreeMap<String, String>,
     /// The image may set variables that the manifests do not name.
     pub(super) image_sets: bool,
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<Launch>,
     /// Scripts that nothing in the set holds, and programs that nobody knows.
     pub(super) hidden: Vec<Word>,
     /// `$1` and what follows.

@@ -1,6 +1,6 @@
 //! Where servers speak TLS, and whose certificates their clients must trust.
 
-use super::{Config, Redis, Sentinel, ServicePort, mounted};
+use super::{Config, Server, ServicePort, mounted};
 use crate::manifest::{Container, ObjectKey, Place, json};
 use serde_json::Value;
 
@@ -42,24 +42,11 @@ fn shown_at(container: &Container<'_>, path: &str) -> Option<(ObjectKey, String)
     })
 }
 
-/// The port of its pods at which clients find a server, and TLS where they must speak it: as the Service has it, else what is open.
-fn entrance<'s>(port: u16, tls: Option<&'s Tls>, services: &[ServicePort]) -> (u16, Option<&'s Tls>) {
-    let tls = tls.filter(|_| ServicePort::of_clients(services).map_or(port == 0, |service| service.tls));
-    (tls.map_or(port, |tls| tls.port), tls)
-}
-
-impl Redis {
-    /// The port of its pods at which clients find it, and TLS where they must speak it.
+impl Server {
+    /// The port of its pods at which clients find it, and TLS where they must speak it: as the Service has it, else what is open.
     #[must_use]
     pub fn entrance(&self) -> (u16, Option<&Tls>) {
-        entrance(self.port, self.tls.as_ref(), &self.services)
-    }
-}
-
-impl Sentinel {
-    /// The port of its pods at which clients find it, and TLS where they must speak it.
-    #[must_use]
-    pub fn entrance(&self) -> (u16, Option<&Tls>) {
-        entrance(self.port, self.tls.as_ref(), &self.services)
+        let tls = self.tls.as_ref().filter(|_| ServicePort::of_clients(&self.services).map_or(self.port == 0, |service| service.tls));
+        (tls.map_or(self.port, |tls| tls.port), tls)
     }
 }

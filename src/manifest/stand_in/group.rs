@@ -15,9 +15,9 @@ pub(super) fn check(draft: &mut Draft<'_>) {
         return;
     }
     for redis in Roles::of(&draft.set).redis {
-        let Some(object) = draft.get(&redis.id.workload) else { continue };
+        let Some(object) = draft.get(&redis.server.id.workload) else { continue };
         let Some(workload) = Workload::of(object) else { continue };
-        let Some(container) = workload.containers().find(|container| container.pointer == redis.id.pointer) else { continue };
+        let Some(container) = workload.containers().find(|container| container.pointer == redis.server.id.pointer) else { continue };
         let Some((user, at)) = user(&container) else { continue };
         let class = match &redis.data.volume {
             Volume::Claim { object, .. } => {
@@ -34,7 +34,7 @@ pub(super) fn check(draft: &mut Draft<'_>) {
         let place = spots([&object.place_of(&at)]);
         draft.remark(format!(
             "{} runs Redis as user {user} without fsGroup ({place}): it can write to kind's volumes and not to a cloud's disk, which belongs to root; set fsGroup: {user} in the pod's securityContext",
-            redis.id.workload
+            redis.server.id.workload
         ));
     }
 }

@@ -89,10 +89,10 @@ pub(super) struct Address {
 impl Address {
     /// That of a Redis in this namespace, else of any; one that follows no other comes first.
     pub(super) fn of(set: &ManifestSet, namespace: &str) -> Option<Self> {
-        let mut found: Vec<_> = Roles::of(set).redis.into_iter().filter(|redis| !redis.services.is_empty()).collect();
-        found.sort_by_key(|redis| (redis.id.workload.namespace != namespace, redis.replicates));
+        let mut found: Vec<_> = Roles::of(set).redis.into_iter().filter(|redis| !redis.server.services.is_empty()).collect();
+        found.sort_by_key(|redis| (redis.server.id.workload.namespace != namespace, redis.replicates));
         let redis = found.into_iter().next()?;
-        let service = ServicePort::of_clients(&redis.services)?.clone();
+        let service = ServicePort::of_clients(&redis.server.services)?.clone();
         let password = redis.password.and_then(|password| password.value.or_else(|| password.source.map(|(of, entry)| word(&of, &entry))));
         Some(Self { service, password })
     }

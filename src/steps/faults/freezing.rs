@@ -56,7 +56,7 @@ async fn redis_is_frozen(world: &mut World) -> Step {
 
 /// Whether the Service by which clients reach Redis leads to the address. Another one may publish who is not ready.
 fn serves(slices: &[Value], redis: &Redis, address: &Value) -> bool {
-    let Some(service) = ServicePort::of_clients(&redis.role.services) else { return false };
+    let Some(service) = ServicePort::of_clients(&redis.role.server.services) else { return false };
     slices
         .iter()
         .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service.key.name.as_str())

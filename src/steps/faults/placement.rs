@@ -70,7 +70,7 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 #[then("a Redis waits for a node of its own")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
     let (target, redis, place) = (world.stage.target().await?, world.stage.redis()?, world.stage.place_of_affinity());
-    let wanted = redis.role.replicas.unwrap_or(1);
+    let wanted = redis.role.server.replicas.unwrap_or(1);
     let told = Until::within(Duration::from_secs(60))
         .on(target.changes())
         .met::<_, Failure, _>(format!("a pod of {} that no node takes", redis.workload), || async {

@@ -187,7 +187,7 @@ impl World {
     pub(in crate::steps) async fn group(&mut self) -> Step<Group> {
         self.stage.monitor()?;
         let roles = self.stage.roles()?;
-        for id in roles.sentinels.iter().map(|sentinel| &sentinel.id) {
+        for id in roles.sentinels.iter().map(|sentinel| &sentinel.server.id) {
             // A runbook may have applied everything.
             if let Some(without) = self.stage.applied().ok().and_then(|applied| applied.left_out(&id.workload, &id.name)) {
                 return Err(nothing_stands_for(without, "redis-sentinel"));
@@ -200,9 +200,9 @@ impl World {
     pub(in crate::steps) async fn everybody(&mut self) -> Step<Group> {
         let (mut redis, endpoint) = (self.stage.redis()?, self.stage.endpoint(0).await?);
         let mut sentinels = self.stage.roles()?.sentinels.clone();
-        redis.role.replicas = self.stage.asked_for(&redis.workload, redis.role.replicas).await?;
+        redis.role.server.replicas = self.stage.asked_for(&redis.workload, redis.role.server.replicas).await?;
         for sentinel in &mut sentinels {
-            sentinel.replicas = self.stage.asked_for(&sentinel.id.workload, sentinel.replicas).await?;
+            sentinel.server.replicas = self.stage.asked_for(&sentinel.server.id.workload, sentinel.server.replicas).await?;
         }
         let (target, client) = (self.stage.target().await?, self.client().await?);
         let master =
@@ -225,18 +225,18 @@ pub(in crate::steps) struct Group {
 impl Group {
     /// How many Redis are asked for.
     pub(in crate::steps) fn size(&self) -> u64 {
-        self.redis.role.replicas.unwrap_or(1)
+        self.redis.role.server.replicas.unwrap_or(1)
     }
 
     /// How many Sentinels are asked for.
     pub(in crate::steps) fn sentinels(&self) -> u64 {
-        self.sentinels.iter().map(|sentinel| sentinel.replicas.unwrap_or(1)).sum()
+        self.sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum()
     }
 
     /// Every Redis that has an address and is not ending.
     pub(in crate::steps) async fn redis(&self) -> Step<Vec<Member>> {
         let pods = self.redis.pods(self.target.as_ref()).await?;
-        Ok(members(&pods, &self.redis.container, &self.endpoint, self.redis.role.entrance().0))
+        Ok(members(&pods, &self.redis.container, &self.endpoint, self.redis.role.server.entrance().0))
     }
 
     /// The same, as many as are asked for: of one that is not there nothing would be proved.
@@ -249,10 +249,10 @@ impl Group {
         let tls = self.endpoint.sentinels.as_ref().and_then(|sentinels| sentinels.tls.clone());
         let (mut all, endpoint) = (Vec::new(), Endpoint { tls, ..Endpoint::default() });
         for sentinel in &self.sentinels {
-            let workload = &sentinel.id.workload;
+            let workload = &sentinel.server.id.workload;
             let mut pods = self.target.list("Pod", Some(&workload.namespace)).await?;
             pods.retain(|pod| is_of(pod, workload));
-            all.extend(members(&pods, &sentinel.id.name, &endpoint, sentinel.entrance().0));
+            all.extend(members(&pods, &sentinel.server.id.name, &endpoint, sentinel.server.entrance().0));
         }
         Ok(all)
     }

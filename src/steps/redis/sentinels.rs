@@ -182,14 +182,14 @@ async fn their_quorum_is_a_majority(world: &mut World) -> Step {
 #[then("an odd number of Sentinels watches the master")]
 async fn an_odd_number_watches(world: &mut World) -> Step {
     let sentinels = &world.stage.roles()?.sentinels;
-    let all: u64 = sentinels.iter().map(|sentinel| sentinel.replicas.unwrap_or(1)).sum();
+    let all: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
     if sentinels.is_empty() {
         return Err(Failure::absent(NO_SENTINEL));
     }
     if !all.is_multiple_of(2) {
         return Ok(());
     }
-    let place = sentinels.first().map(|sentinel| sentinel.id.place.clone());
+    let place = sentinels.first().map(|sentinel| sentinel.server.id.place.clone());
     Err(Failure::violated(format!("{all} Sentinels bear the loss of no more than one fewer would")).pointing_to(place))
 }
 

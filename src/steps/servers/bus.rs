@@ -191,7 +191,7 @@ async fn the_job_is_reported_lost(world: &mut World) -> Step {
     let Err(failure) = job_is(world, &job, "lost").await else { return Ok(()) };
     // What keeps the stream is a setting of Redis; what does not notice its loss is the dispatcher.
     let role = world.stage.redis()?.role;
-    let place = if role.config.is_on("appendonly", false) || !role.config.saves().is_empty() {
+    let place = if role.server.config.is_on("appendonly", false) || !role.server.config.saves().is_empty() {
         world.stage.place_of_setting(&["appendonly", "save"])
     } else {
         place_of_dispatcher(world, None).await

@@ -16,11 +16,11 @@ impl Stage {
     pub(in crate::steps) async fn endpoint(&mut self, database: u64) -> Step<Endpoint> {
         let redis = self.redis()?;
         let db = u32::try_from(database).map_err(|_| Failure::broken(format!("{database} is no database number")))?;
-        let tls = self.trusted(redis.role.entrance().1).await?;
+        let tls = self.trusted(redis.role.server.entrance().1).await?;
         let (password, mut sentinels) = (self.password()?, self.sentinels()?);
         if let Some(sentinels) = &mut sentinels {
             let roles = self.roles()?;
-            sentinels.tls = self.trusted(roles.sentinels.first().and_then(|sentinel| sentinel.entrance().1)).await?;
+            sentinels.tls = self.trusted(roles.sentinels.first().and_then(|sentinel| sentinel.server.entrance().1)).await?;
         }
         let mut endpoint = Endpoint { db, password, tls, sentinels, ..Endpoint::default() };
         if let Some((host, port)) = redis.service_address() {
@@ -66,7 +66,7 @@ impl Stage {
         let Some(sentinel) = roles.sentinels.first() else {
             return Err(Failure::absent(NO_SENTINEL));
         };
-        let none = || Failure::violated_at(sentinel.id.place.clone(), "its Sentinel watches no master");
+        let none = || Failure::violated_at(sentinel.server.id.place.clone(), "its Sentinel watches no master");
         sentinel.monitors.first().cloned().ok_or_else(none)
     }
 
@@ -75,13 +75,13 @@ impl Stage {
         let roles = self.roles()?;
         let Some(master) = roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors).next() else { return Ok(None) };
         let at = roles.sentinels.iter().flat_map(|sentinel| {
-            let (owner, (port, tls)) = (&sentinel.id.workload, sentinel.entrance());
+            let (owner, (port, tls)) = (&sentinel.server.id.workload, sentinel.server.entrance());
             let host = |name: String| if tls.is_some() { in_full(&name, &owner.namespace) } else { name };
-            let headless = sentinel.services.iter().find(|service| service.headless && owner.kind == "StatefulSet");
-            match (headless, sentinel.services.first()) {
+            let headless = sentinel.server.services.iter().find(|service| service.headless && owner.kind == "StatefulSet");
+            match (headless, sentinel.server.services.first()) {
                 (Some(service), _) => {
                     let name = |number| host(format!("{}-{number}.{}", owner.name, service.key.name));
-                    (0..sentinel.replicas.unwrap_or(1)).map(|number| (name(number), port)).collect()
+                    (0..sentinel.server.replicas.unwrap_or(1)).map(|number| (name(number), port)).collect()
                 }
                 (None, Some(service)) => vec![(host(service.key.name.clone()), service.port)],
                 (None, None) => Vec::new(),

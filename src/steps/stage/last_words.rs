@@ -26,7 +26,7 @@ impl Stage {
     /// Waits for an answer of Redis or of a Sentinel, but not once one of them ends again and again: it would never come.
     pub(in crate::steps) async fn while_they_start<T>(&mut self, wait: impl Future<Output = Step<T>>) -> Step<T> {
         let (redis, roles) = (self.redis()?, self.roles()?);
-        let sentinels = roles.sentinels.iter().map(|sentinel| (sentinel.id.workload.clone(), sentinel.id.name.clone()));
+        let sentinels = roles.sentinels.iter().map(|sentinel| (sentinel.server.id.workload.clone(), sentinel.server.id.name.clone()));
         let programs = std::iter::once((redis.workload, redis.container)).chain(sentinels).collect();
         self.while_these_start(programs, wait).await
     }
@@ -119,11 +119,11 @@ impl Stage {
     /// What runs in a container of the workload, by its role. Whatever else is in the pod of Redis keeps Redis from being ready.
     fn program(&self, workload: &ObjectKey, container: Option<&str>) -> Option<(&'static str, Config)> {
         let roles = self.roles().ok()?;
-        let redis = roles.redis.iter().map(|redis| ("Redis", &redis.id, &redis.config));
-        let sentinels = roles.sentinels.iter().map(|sentinel| ("Sentinel", &sentinel.id, &sentinel.config));
-        let mut all: Vec<_> = redis.chain(sentinels).filter(|(_, id, _)| id.workload == *workload).collect();
-        all.sort_by_key(|(_, id, _)| container != Some(id.name.as_str()));
-        all.first().map(|(what, _, config)| (*what, (*config).clone()))
+        let redis = roles.redis.iter().map(|redis| ("Redis", &redis.server));
+        let sentinels = roles.sentinels.iter().map(|sentinel| ("Sentinel", &sentinel.server));
+        let mut all: Vec<_> = redis.chain(sentinels).filter(|(_, server)| server.id.workload == *workload).collect();
+        all.sort_by_key(|(_, server)| container != Some(server.id.name.as_str()));
+        all.first().map(|(what, server)| (*what, server.config.clone()))
     }
 
     /// The end of what a container wrote, without its times; nothing where it wrote nothing.
@@ -233,7 +233,7 @@ spec:
         let set = ManifestSet::parse(SET, "redis.yaml").expect("is read");
         let redis = Redis::in_set(&set, None).expect("there is one");
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        assert_eq!(place_of_directive(&redis.role.config, &words).map(|place| place.line), line);
+        assert_eq!(place_of_directive(&redis.role.server.config, &words).map(|place| place.line), line);
     }
 
     #[test]

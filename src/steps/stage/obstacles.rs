@@ -12,7 +12,7 @@ use serde_json::Value;
 
 /// Where the number of pods is written.
 pub(in crate::steps) fn replicas_place(set: &ManifestSet, redis: &Redis) -> Place {
-    set.get(&redis.workload).map_or_else(|| redis.role.id.place.clone(), |object| object.place_of("/spec/replicas"))
+    set.get(&redis.workload).map_or_else(|| redis.role.server.id.place.clone(), |object| object.place_of("/spec/replicas"))
 }
 
 /// Why nothing can be tried where no container runs Redis: what the set holds instead.
@@ -28,7 +28,10 @@ pub(in crate::steps) fn without_redis(set: &ManifestSet) -> String {
         );
     }
     if let [first, ..] = roles.sentinels.as_slice() {
-        return format!("these manifests hold only Sentinels ({}, {}): add those of their Redis", first.id.workload, first.id.place);
+        return format!(
+            "these manifests hold only Sentinels ({}, {}): add those of their Redis",
+            first.server.id.workload, first.server.id.place
+        );
     }
     let some: Vec<String> = set.objects.iter().take(6).map(|object| format!("{} ({})", object.key(), object.place)).collect();
     let more = set.objects.len().saturating_sub(some.len());

@@ -9,7 +9,7 @@ impl Stage {
     /// Where the manifests decide on one of these settings: the line that sets it, else the container of Redis.
     pub(in crate::steps) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
         let role = self.redis().ok()?.role;
-        Some(names.iter().find_map(|name| role.config.setting(name)).map_or(role.id.place, |setting| setting.place.clone()))
+        Some(names.iter().find_map(|name| role.server.config.setting(name)).map_or(role.server.id.place, |setting| setting.place.clone()))
     }
 
     /// Where the manifests say under which data directory lies what.
@@ -32,6 +32,6 @@ impl Stage {
     pub(in crate::steps) fn place_around(&self, belongs: impl Fn(&Redis) -> Vec<ObjectKey>, field: &str) -> Option<Place> {
         let (set, redis) = (self.set().ok()?, self.redis().ok()?);
         let object = belongs(&redis).iter().find_map(|key| set.get(key)).map(|object| object.place_of(field));
-        Some(object.unwrap_or(redis.role.id.place))
+        Some(object.unwrap_or(redis.role.server.id.place))
     }
 }

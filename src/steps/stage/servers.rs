@@ -37,7 +37,7 @@ impl Stage {
     /// Every workload that is reached through a Service and is not Redis itself, with its database number.
     pub(in crate::steps) fn databases(&self) -> Step<Vec<Server>> {
         let (set, roles) = (self.set()?, self.roles()?);
-        let servers = set.workloads().filter(|workload| roles.redis.iter().all(|redis| redis.id.workload != workload.object.key()));
+        let servers = set.workloads().filter(|workload| roles.redis.iter().all(|redis| redis.server.id.workload != workload.object.key()));
         let servers = servers.map(|workload| {
             let (database, place) = database(&set, &workload).unzip();
             let place = place.unwrap_or_else(|| workload.object.place.clone());

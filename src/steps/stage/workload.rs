@@ -57,7 +57,8 @@ impl Redis {
             (None, [only]) => only,
             (None, []) => return Err(Failure::absent("no container runs Redis")),
             (None, several) => {
-                let names: Vec<String> = several.iter().map(|redis| format!("{} at {}", redis.id.workload, redis.id.place)).collect();
+                let names: Vec<String> =
+                    several.iter().map(|redis| format!("{} at {}", redis.server.id.workload, redis.server.id.place)).collect();
                 // Which of them the document means is not known: none of them was tried.
                 return Err(Failure::skipped(format!(
                     "{} containers run Redis, and the document speaks of one: {}",
@@ -66,12 +67,13 @@ impl Redis {
                 )));
             }
         };
-        let object = set.get(&role.id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", role.id.workload)))?;
-        let workload = Workload::of(object).ok_or_else(|| Failure::broken(format!("{} has no pod template", role.id.workload)))?;
+        let object =
+            set.get(&role.server.id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", role.server.id.workload)))?;
+        let workload = Workload::of(object).ok_or_else(|| Failure::broken(format!("{} has no pod template", role.server.id.workload)))?;
         Ok(Self {
             role: role.clone(),
-            workload: role.id.workload.clone(),
-            container: role.id.name.clone(),
+            workload: role.server.id.workload.clone(),
+            container: role.server.id.name.clone(),
             template: workload.template.to_owned(),
             of_compose: object.is_of_compose(),
             data_in_container: object.has_data_in_container(),
@@ -81,7 +83,7 @@ impl Redis {
 
     /// The pointer to its container in the workload.
     pub(in crate::steps) fn container_pointer(&self) -> &str {
-        &self.role.id.pointer
+        &self.role.server.id.pointer
     }
 
     /// The claim under its data directory.
@@ -94,14 +96,14 @@ impl Redis {
 
     /// Why clients may look for it in the wrong place or with the wrong password; `None` where the manifests tell both.
     pub(in crate::steps) fn unknown_address(&self) -> Option<String> {
-        let unknown = ["port", "requirepass"].iter().find_map(|name| self.role.config.unknown(name));
+        let unknown = ["port", "requirepass"].iter().find_map(|name| self.role.server.config.unknown(name));
         let roles::Unknown { why, place } = unknown.or_else(|| self.role.hidden_start.clone())?;
         Some(format!("it did not answer, and the manifests do not tell where and to whom it does: {why} ({place})"))
     }
 
     /// The Services that lead to it.
     pub(in crate::steps) fn services(&self) -> impl Iterator<Item = &ObjectKey> {
-        self.role.services.iter().map(|service| &service.key)
+        self.role.server.services.iter().map(|service| &service.key)
     }
 
     /// Whether the live pod is one of its workload.
@@ -128,14 +130,14 @@ impl Redis {
 
     /// Host and port of the Service by which clients of its own namespace reach it, with the name that certificates have where it needs one.
     pub(in crate::steps) fn service_address(&self) -> Option<(String, u16)> {
-        let service = ServicePort::of_clients(&self.role.services)?;
+        let service = ServicePort::of_clients(&self.role.server.services)?;
         let name = service.key.name.clone();
         Some((if service.tls { in_full(&name, &service.key.namespace) } else { name }, service.port))
     }
 
     /// It in this very pod, with the same credentials; `None` where the pod has no address.
     pub(in crate::steps) fn in_pod(&self, endpoint: &Endpoint, pod: &Value) -> Option<Endpoint> {
-        in_pod(endpoint, pod, self.role.entrance().0)
+        in_pod(endpoint, pod, self.role.server.entrance().0)
     }
 }
 

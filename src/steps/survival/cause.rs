@@ -34,7 +34,7 @@ impl Stage {
                 Some((claim, path, place)) => (format!("; claim {claim} is mounted at {path}"), Some(place)),
                 None => (unused_claim(&set, redis), None),
             };
-            let place = place.unwrap_or_else(|| redis.role.id.place.clone());
+            let place = place.unwrap_or_else(|| redis.role.server.id.place.clone());
             return Ok(told(format!("the data directory {directory} is on no volume{aside}"), Some(place)));
         }
         if means.storage == Storage::Node && (!of_container || event == Event::NodeRebooted && in_memory) {

@@ -168,7 +168,7 @@ impl World {
 
     /// Drains the node; where the manifests do not let a drain through, that is all that there is to say.
     async fn drain(&mut self, target: &dyn Target, node: &str, redis: &Redis) -> Step {
-        let alone = redis.role.replicas.unwrap_or(1) == 1;
+        let alone = redis.role.server.replicas.unwrap_or(1) == 1;
         match fault::drain_node(target, node, if alone { DRAIN_OF_ONE } else { DRAIN }).await {
             Err(FaultError::Kept(reason)) => {
                 self.trial.node = None;

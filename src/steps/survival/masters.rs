@@ -120,7 +120,7 @@ impl World {
         let Some(master) = master_of(&client, &replica, &redis).await? else {
             return Err(Failure::broken(format!("the replica at {} does not tell its master", replica.host)));
         };
-        let is_here = self.stage.roles()?.redis.iter().any(|other| other.id.workload != redis.workload && !other.replicates);
+        let is_here = self.stage.roles()?.redis.iter().any(|other| other.server.id.workload != redis.workload && !other.replicates);
         let answers =
             client.command(&master, &["PING"]).await?.is_pong() || is_here && starts(&client, &master, self.stage.patience()).await;
         if !answers {
@@ -156,7 +156,7 @@ impl World {
         }
         if alone {
             let redis = self.stage.redis()?;
-            let place = redis.role.config.setting("cluster-enabled").map_or(&redis.role.id.place, |setting| &setting.place);
+            let place = redis.role.server.config.setting("cluster-enabled").map_or(&redis.role.server.id.place, |setting| &setting.place);
             let words = "runs in cluster mode, and nobody joins its pods to a cluster or assigns slots";
             self.stage
                 .case

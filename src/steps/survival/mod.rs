@@ -95,10 +95,12 @@ impl Stage {
     /// A configuration that no file holds decides what Redis keeps: an empty one in its place would tell nothing.
     async fn has_its_configuration(&mut self, redis: &Redis) -> Step {
         let (written, _) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let known =
-            Roles::of(&written).redis.into_iter().find(|known| known.id.workload == redis.workload && known.id.name == redis.container);
-        let missing = known.into_iter().flat_map(|known| known.config.missing);
-        match missing.into_iter().find(|file| !redis.role.config.missing.contains(file)) {
+        let known = Roles::of(&written)
+            .redis
+            .into_iter()
+            .find(|known| known.server.id.workload == redis.workload && known.server.id.name == redis.container);
+        let missing = known.into_iter().flat_map(|known| known.server.config.missing);
+        match missing.into_iter().find(|file| !redis.role.server.config.missing.contains(file)) {
             Some((file, place)) => {
                 Err(Failure::skipped(format!("{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE")))
             }
@@ -110,14 +112,15 @@ impl Stage {
     fn pods_in_turn(&self) -> Step<u32> {
         let (object, redis) = (self.redis_object()?, self.redis()?);
         let in_turn = object.kind() == "StatefulSet" && object.str_at("/spec/podManagementPolicy") != Some("Parallel");
-        let all = redis.role.replicas.and_then(|all| u32::try_from(all).ok()).unwrap_or(1);
+        let all = redis.role.server.replicas.and_then(|all| u32::try_from(all).ok()).unwrap_or(1);
         Ok(if in_turn { all.max(1) } else { 1 })
     }
 
     /// A Sentinel that does not start changes nothing about what a Redis keeps, and everything about who takes over from it.
     async fn tell_of_sentinels(&mut self) -> Step {
         let roles = self.roles()?;
-        let programs: Vec<_> = roles.sentinels.iter().map(|sentinel| (sentinel.id.workload.clone(), sentinel.id.name.clone())).collect();
+        let programs: Vec<_> =
+            roles.sentinels.iter().map(|sentinel| (sentinel.server.id.workload.clone(), sentinel.server.id.name.clone())).collect();
         let (target, these) = (self.target().await?, programs.clone());
         let settled = Until::within(THIRD_START).on(target.changes()).met::<_, Failure, _>("the Sentinels to start", || async {
             for (workload, container) in &these {
@@ -148,7 +151,7 @@ impl World {
         }
         let redis = self.stage.redis()?;
         self.stage.has_its_configuration(&redis).await?;
-        if redis.role.replicas == Some(0) {
+        if redis.role.server.replicas == Some(0) {
             return Err(Failure::skipped(format!("{} asks for no pod ({})", redis.workload, replicas_place(&set, &redis))));
         }
         self.stage.apply(&set.objects).await?;

@@ -100,7 +100,7 @@ impl World {
             // CONFIG may be renamed or forbidden to clients: then the manifests are all that is known.
             _ => {
                 self.stage.note("the running Redis does not tell its settings: they are read from the manifests");
-                (role.data.dir, role.config.is_on("appendonly", false), !role.config.saves().is_empty())
+                (role.data.dir, role.server.config.is_on("appendonly", false), !role.server.config.saves().is_empty())
             }
         };
         let (storage, volume) = storage_of(pod, &self.stage.redis()?.container, &directory);

@@ -60,7 +60,7 @@ impl Stage {
     /// Where clients find the Redis of a pod, without the pod's address.
     pub(super) async fn credentials(&mut self) -> Step<Endpoint> {
         let role = self.redis()?.role;
-        let (password, tls) = (self.password()?, self.trusted(role.entrance().1).await?);
+        let (password, tls) = (self.password()?, self.trusted(role.server.entrance().1).await?);
         Ok(Endpoint { password, tls, ..Endpoint::default() })
     }
 }
@@ -70,7 +70,7 @@ impl World {
     pub(super) async fn find_serving(&mut self, limit: Duration, over: &BTreeMap<String, u64>) -> Step<Found> {
         let (redis, object, client) = (self.stage.redis()?, self.stage.redis_object()?, self.client().await?);
         let (credentials, target) = (self.stage.credentials().await?, self.stage.target().await?);
-        let wanted = redis.role.replicas.and_then(|all| usize::try_from(all).ok()).unwrap_or(1);
+        let wanted = redis.role.server.replicas.and_then(|all| usize::try_from(all).ok()).unwrap_or(1);
         let namespace = redis.workload.namespace.clone();
         let unplaced: RefCell<BTreeMap<String, Instant>> = RefCell::default();
         // A volume that is bound to a node does not move; once the node is back, its pod has a place.
@@ -182,14 +182,14 @@ async fn answers(client: &Client, endpoint: Endpoint, redis: &Redis) -> Step<Sta
         return Ok(Standing::Serves(Box::new(endpoint)));
     }
     if reply.is_denied() {
-        return Err(Failure::violated(format!("Redis {IS_PROTECTED}")).standing_at([redis.role.id.place.clone()]));
+        return Err(Failure::violated(format!("Redis {IS_PROTECTED}")).standing_at([redis.role.server.id.place.clone()]));
     }
     match &reply.answer {
         Answer::Refused(reason) if ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|word| reason.contains(word)) => {
             let Redis { role, .. } = redis;
-            let asks = match role.config.unknown("requirepass").or_else(|| role.hidden_start.clone()) {
+            let asks = match role.server.config.unknown("requirepass").or_else(|| role.hidden_start.clone()) {
                 Some(Unknown { why, place }) => format!("that its start decides on: {why} ({place})"),
-                None => format!("that these manifests do not contain ({})", role.id.place),
+                None => format!("that these manifests do not contain ({})", role.server.id.place),
             };
             Err(Failure::skipped(format!("Redis asks for a password {asks}: {reason}")))
         }

@@ -58,8 +58,9 @@ impl World {
     /// How many pods of other workloads follow the only master of this one, under Sentinels that know them.
     pub(super) async fn replicas_elsewhere(&mut self) -> Step<u64> {
         let (roles, redis) = (self.stage.roles()?, self.stage.redis()?.workload);
-        let others = roles.redis.iter().filter(|other| other.id.workload != redis && other.id.workload.namespace == redis.namespace);
-        let replicas = others.filter(|other| other.replicates).filter_map(|other| other.replicas).sum();
+        let others =
+            roles.redis.iter().filter(|other| other.server.id.workload != redis && other.server.id.workload.namespace == redis.namespace);
+        let replicas = others.filter(|other| other.replicates).filter_map(|other| other.server.replicas).sum();
         let is_watched = replicas > 0 && !roles.sentinels.is_empty() && self.named_master(replicas).await?.is_some();
         Ok(if is_watched { replicas } else { 0 })
     }

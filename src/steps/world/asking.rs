@@ -40,9 +40,9 @@ impl World {
         let (set, client, target) = (self.stage.set()?, self.client().await?, self.stage.target().await?);
         let mut roles = known.as_ref().clone();
         if redis.unknown_address().is_some()
-            && let Some(role) = roles.redis.iter_mut().find(|role| role.id == redis.role.id)
+            && let Some(role) = roles.redis.iter_mut().find(|role| role.server.id == redis.role.server.id)
         {
-            let mut passwords = set.passwords_of(&role.id);
+            let mut passwords = set.passwords_of(&role.server.id);
             passwords.extend(role.password.clone());
             for password in passwords.iter().filter_map(|password| password.value.as_deref()) {
                 self.stage.evidence().secret(password);
@@ -67,8 +67,8 @@ impl World {
                 },
             );
             if let Ok(Some((port, password))) = asked.await.inspect_err(|failure| tracing::debug!(?failure, "the address stays open")) {
-                if role.tls.as_ref().is_none_or(|tls| tls.port != port) {
-                    role.listens_on(port, &set);
+                if role.server.tls.as_ref().is_none_or(|tls| tls.port != port) {
+                    role.server.listens_on(port, &set);
                 }
                 role.password = password;
             }
@@ -97,7 +97,7 @@ async fn address(
 ) -> Step<Option<(u16, Option<Password>)>> {
     for pod in pods.iter().filter(|pod| !is_ending(pod)) {
         let Some(endpoint) = listening(pod, &redis.container_in(pod), false, target).await? else { continue };
-        if redis.role.tls.as_ref().is_some_and(|tls| tls.port == endpoint.port) {
+        if redis.role.server.tls.as_ref().is_some_and(|tls| tls.port == endpoint.port) {
             return Ok(Some((endpoint.port, redis.role.password.clone())));
         }
         let reason = match client.command_within(&endpoint, &["PING"], ASKED).await?.answer {
@@ -120,11 +120,11 @@ async fn address(
 
 /// The masters that a Sentinel watches; none where it does not answer.
 async fn watched(sentinel: &Sentinel, target: &dyn Target, client: &Client) -> Step<Vec<Monitor>> {
-    let workload = &sentinel.id.workload;
+    let workload = &sentinel.server.id.workload;
     let pods = target.list("Pod", Some(&workload.namespace)).await?;
     for pod in pods.iter().filter(|pod| is_of(pod, workload) && !is_ending(pod)) {
         let key = key_of(pod);
-        let container = ContainerRef { namespace: key.namespace, pod: key.name, container: sentinel.id.name.clone() };
+        let container = ContainerRef { namespace: key.namespace, pod: key.name, container: sentinel.server.id.name.clone() };
         let Some(endpoint) = listening(pod, &container, true, target).await? else { continue };
         if let Answer::Value(value) = client.command_within(&endpoint, &["SENTINEL", "MASTERS"], ASKED).await?.answer {
             return Ok(value.to_json().as_array().into_iter().flatten().filter_map(|master| monitor(sentinel, master)).collect());
@@ -144,7 +144,7 @@ fn monitor(sentinel: &Sentinel, master: &Value) -> Option<Monitor> {
         quorum: told("quorum")?.parse().ok(),
         down_after: told("down-after-milliseconds")?.parse().ok()?,
         failover_timeout: told("failover-timeout")?.parse().ok()?,
-        place: sentinel.id.place.clone(),
+        place: sentinel.server.id.place.clone(),
     })
 }
 

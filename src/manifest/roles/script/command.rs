@@ -1,6 +1,6 @@
 //! What the commands of start scripts do, as far as it decides on a server.
 
-use super::{Parts, Reader, Server, Word, assigned, is_name, is_open, output, shown, unknown};
+use super::{Launch, Parts, Reader, Word, assigned, is_name, is_open, output, shown, unknown};
 use crate::manifest::{
     Place,
     roles::program::{Runs, kind},
@@ -168,7 +168,7 @@ impl Reader<'_> {
             return;
         };
         let helps = background || words.windows(2).any(|pair| pair[0].0 == "--daemonize" && pair[1].0 == "yes");
-        self.servers.push(Server {
+        self.servers.push(Launch {
             runs: if has("--sentinel") { Runs::Sentinel } else { runs },
             arguments: words,
             place: place.clone(),

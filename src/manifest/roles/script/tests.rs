@@ -8,7 +8,7 @@ use rstest::rstest;
 const POD: &str = "{ apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }";
 
 /// Reads `sh -c SCRIPT name redis-server '/a b'`.
-fn read(script: &str, image_sets: bool) -> (Vec<Server>, Vec<String>) {
+fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
     let set = ManifestSet::parse(POD, "a.yaml").expect("a pod");
     let workload = Workload::of(&set.objects[0]).expect("a pod");
     let container: Container<'_> = workload.containers().next().expect("a container");
@@ -58,7 +58,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<Server>, Vec<String>) {
 #[case::with_its_path("/usr/local/bin/docker-entrypoint.sh redis-server a", &["a"])]
 #[case::carriage_returns("if [ -n \"$1\" ]; then\r\n  redis-server a\r\nfi\r\n", &["a"])]
 fn a_script_is_read_in_its_order(#[case] script: &str, #[case] servers: &[&str]) {
-    let words = |server: &Server| server.arguments.iter().map(|(word, _)| shown(word)).collect::<Vec<_>>().join("|");
+    let words = |server: &Launch| server.arguments.iter().map(|(word, _)| shown(word)).collect::<Vec<_>>().join("|");
     assert_eq!(read(script, false).0.iter().map(words).collect::<Vec<_>>(), servers);
 }
 
