@@ -9,8 +9,8 @@ use std::{
 const BEGIN: &str = "<!-- imports: made from the code; UPDATE=1 cargo test --test architecture -->";
 const END: &str = "<!-- end of imports -->";
 
-/// What each file or folder of `folder` imports of the others, whose paths begin with `prefix`; tests may import any.
-fn imports(folder: &str, prefix: &str) -> BTreeMap<String, BTreeSet<String>> {
+/// What each file or folder of `folder` imports of the others, whose paths begin with one of `prefixes`; tests may import any.
+fn imports(folder: &str, prefixes: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
     let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for path in sources(folder) {
         let name = path.to_string_lossy().into_owned();
@@ -26,7 +26,7 @@ fn imports(folder: &str, prefix: &str) -> BTreeMap<String, BTreeSet<String>> {
             .lines()
             .filter(|line| !line.trim_start().starts_with("//"))
             .collect();
-        let imported = code.split(prefix).skip(1).flat_map(first_names).filter(|other| *other != room);
+        let imported = prefixes.iter().flat_map(|prefix| code.split(*prefix).skip(1)).flat_map(first_names).filter(|other| *other != room);
         all.entry(room.clone()).or_default().extend(imported);
     }
     all
@@ -71,17 +71,24 @@ fn circle(graph: &BTreeMap<String, BTreeSet<String>>) -> Vec<&String> {
 
 #[test]
 fn no_room_imports_itself_through_others() {
-    let graph = imports("src", "crate::");
+    let graph = imports("src", &["crate::"]);
     assert!(circle(&graph).is_empty(), "these rooms import each other in a circle: {:?}", circle(&graph));
 }
 
 /// The type `World` aside, to which every phrase speaks.
 #[test]
 fn no_subject_of_phrases_imports_itself_through_others() {
-    let graph = imports("src/steps", "steps::");
+    let graph = imports("src/steps", &["steps::"]);
     assert!(circle(&graph).is_empty(), "these parts of src/steps import each other in a circle: {:?}", circle(&graph));
     let below: Vec<&str> = reached("stage", &graph).into_iter().filter(|name| graph.contains_key(*name)).collect();
     assert!(below.is_empty(), "the stage knows no phrases, and imports {below:?}");
+}
+
+#[test]
+fn no_file_of_the_cluster_target_imports_itself_through_others() {
+    let graph = imports("src/target/kube", &["super::", "kube::"]);
+    assert!(reached("scenario", &graph).contains("cluster"), "the imports were not read: {graph:?}");
+    assert!(circle(&graph).is_empty(), "these parts of src/target/kube import each other in a circle: {:?}", circle(&graph));
 }
 
 #[test]
@@ -90,7 +97,7 @@ fn the_picture_of_the_imports_is_drawn_from_the_code() {
     let page = read("ARCHITECTURE.md");
     let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the picture's beginning");
     let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the picture's end");
-    let graph = imports("src", "crate::");
+    let graph = imports("src", &["crate::"]);
     let mut picture = String::from("\n```mermaid\nflowchart LR\n");
     for (room, imported) in &graph {
         // An arrow that others already make is left out.
