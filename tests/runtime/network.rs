@@ -16,6 +16,7 @@ crate::tests![
     a_pod_reaches_itself_through_its_service,
     a_client_may_stay_with_one_endpoint,
     a_service_may_be_of_datagrams,
+    a_removed_udp_service_refuses_a_client_that_it_answered_before,
     names_are_resolved_with_search_domains,
     addresses_are_given_once,
     an_unplugged_pod_is_silent,
@@ -147,6 +148,27 @@ async fn a_service_may_be_of_datagrams() -> Result<()> {
     let begun = Instant::now();
     let said = script(&pod, "refused", "getent hosts known.example || echo refused", through).await?;
     ensure!(said == "refused\n" && begun.elapsed() < Duration::from_secs(2), "{said} after {:?}", begun.elapsed());
+    Ok(())
+}
+
+async fn a_removed_udp_service_refuses_a_client_that_it_answered_before() -> Result<()> {
+    // A DNS question, from the same port each time.
+    let ask = format!(
+        r#"perl -MIO::Socket::INET -e 'my $socket = IO::Socket::INET->new(Proto => "udp", LocalPort => 5300, PeerAddr => "{SERVICE}:53") or die;
+        $SIG{{ALRM}} = sub {{ die "no answer" }}; alarm 10;
+        $socket->send(pack("n6 C/a x n2", 1, 0, 1, 0, 0, 0, "any", 1, 1));
+        print defined $socket->recv(my $answer, 512) ? "answered" : $!, "\n"'"#
+    );
+    let network = Network::new("forgotten").await?;
+    let pod = Sandbox::create(&network, "asker", None).await?;
+    let rule =
+        ServiceRule { address: Some(SERVICE), port: 53, udp: true, endpoints: vec![(Network::NAME_SERVER, 53)], ..ServiceRule::default() };
+    network.set_services(&[rule]).await?;
+    let said = script(&pod, "udp-before", &ask, |_| ()).await?;
+    ensure!(said == "answered\n", "{said}");
+    network.set_services(&[]).await?;
+    let said = script(&pod, "udp-after", &ask, |_| ()).await?;
+    ensure!(said == "Connection refused\n", "{said}");
     Ok(())
 }
 

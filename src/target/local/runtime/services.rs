@@ -15,6 +15,7 @@ pub(super) const CLUSTER_IPS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 96, 0, 0), 12)
 /// The whole rule set. New connections meet it; those that are established stay with their endpoint, as with kube-proxy.
 ///
 /// * A ClusterIP without endpoints, and one that does not exist, refuses at once.
+/// * It also refuses a pod that it answered by UDP before. Unlike with kube-proxy, a UDP client keeps its endpoint if only that one leaves.
 /// * Endpoints are chosen at random, or by the client's address where it is to stay with one.
 /// * The resolver is reached behind its ClusterIP, as the pods of a cluster's name server are.
 /// * A pod that reaches itself through its Service is answered by way of the node, else it would drop its own address as forged.
@@ -63,8 +64,13 @@ pub(super) fn rules(services: &[ServiceRule], node: Ipv4Addr) -> String {
     );
     let (resolver, name_server) = (Network::RESOLVER, Network::NAME_SERVER);
     let names = format!("  ip daddr {resolver} dnat to {name_server}\n");
+    let served = places.iter().filter(|(protocol, ..)| *protocol == "udp");
+    let served: Vec<_> = served.map(|(_, address, port)| format!("  ip daddr {address} udp dport {port} accept\n")).collect();
+    // Before addresses are translated, since the kernel remembers the endpoint of each UDP client's port.
+    let datagrams = format!("{}  ip daddr {network}/{prefix} ip daddr != {resolver} meta l4proto udp reject\n", served.concat());
     format!(
         "table ip services\ndelete table ip services\ntable ip services {{\n{chains} chain dispatch {{\n{dispatch} }}\n \
+         chain refuse_datagrams {{\n  type filter hook prerouting priority -150\n{datagrams} }}\n \
          chain prerouting {{\n  type nat hook prerouting priority -100\n  jump dispatch\n{names} }}\n \
          chain output {{\n  type nat hook output priority -100\n  jump dispatch\n{names} }}\n \
          chain postrouting {{\n  type nat hook postrouting priority 100\n{hairpin} }}\n \
