@@ -102,6 +102,12 @@ impl Failure {
         self.cause.as_deref()
     }
 
+    /// Whether the system under test broke the promise.
+    #[must_use]
+    pub fn is_violation(&self) -> bool {
+        matches!(self.why, Why::Violated(_))
+    }
+
     /// We could not tell.
     pub fn broken(why: impl Into<String>) -> Self {
         Self::of(Why::Broken(why.into()))

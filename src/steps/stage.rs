@@ -5,6 +5,7 @@ pub(super) mod last_words;
 pub(super) mod live;
 pub(super) mod obstacles;
 pub(super) mod servers;
+pub(super) mod stall;
 pub(super) mod variants;
 pub(super) mod workload;
 

@@ -12,6 +12,7 @@ use crate::{
         stage::{
             Stage,
             live::{describe, is_ending, restarts},
+            stall::Stall,
             workload::Redis,
         },
     },
@@ -104,6 +105,7 @@ impl World {
                 }
             }
         };
+        let stall = Stall::default();
         let nobody = RefCell::new(None::<Instant>);
         let what = format!("{} to serve", redis.workload);
         let met = Until::within(limit).on(target.changes()).every(Duration::from_millis(30)).met::<_, Failure, _>(what, || async {
@@ -123,6 +125,8 @@ impl World {
                 return Ok(Look::Ready(found));
             }
             let events = target.list("Event", Some(&namespace)).await?;
+            // A pod that can never start is a finding, whatever the others wait for.
+            stall.see(if stuck == 0 { &pods } else { &[] }, &events);
             let seen = describe(&pods, &events, &redis.workload);
             if is_rolling && seen.contains("Multi-Attach") && pods.iter().filter(|pod| is_over(pod)).count() >= wanted {
                 let why = "the new pod cannot have the volume before the old one has ended: set strategy.type to Recreate";
@@ -140,7 +144,7 @@ impl World {
             let why = waiting.pop().map_or_else(String::new, |why| format!("{why}; "));
             Ok(Look::NotYet(format!("{why}{seen}")))
         });
-        let (serving, dead, homeless) = met.await?;
+        let (serving, dead, homeless) = met.await.map_err(|failure| failure.undecided_if(stall.reason(Instant::now())))?;
         let mut found = Found { serving, stuck: Vec::new() };
         for pod in dead {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();

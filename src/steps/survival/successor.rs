@@ -18,7 +18,7 @@ impl World {
             Ok(found) => found.stuck.first().map(|stuck| stuck.failure.clone()),
             Err(failure) => Some(failure.clone()),
         };
-        let Some(why) = why.filter(|_| event == Event::Rollout) else { return found };
+        let Some(why) = why.filter(|why| event == Event::Rollout && why.is_violation()) else { return found };
         let old = self.still_serving().await?;
         if old.len() < self.trial.judged.len() {
             return found;

@@ -8,6 +8,7 @@ use crate::{
         stage::{
             live::{describe, is_ending},
             obstacles::{keeps_unready, no_program, nothing_stands_for},
+            stall::Stall,
         },
     },
     wait::{Look, Until},
@@ -35,7 +36,7 @@ impl World {
         let ended = self.fault.ended();
         let target = self.stage.target().await?;
         let namespace = redis.workload.namespace.clone();
-        let began = Instant::now();
+        let (began, stall) = (Instant::now(), Stall::default());
         let what = if wanted == 1 { "a ready pod".into() } else { format!("{wanted} ready pods") };
         let ready = Until::within(limit).on(target.changes()).met::<_, Failure, _>(format!("{what} of {}", redis.workload), || async {
             let pods = redis.pods(target.as_ref()).await?;
@@ -52,8 +53,10 @@ impl World {
                 return Err(nothing_stands_for(without, &without.container));
             }
             let events = target.list("Event", Some(&namespace)).await?;
+            stall.see(&pods, &events);
             Ok(Look::NotYet(format!("{ready} of {wanted} ready; {}", describe(&pods, &events, &redis.workload))))
         });
+        let ready = async { ready.await.map_err(|failure| failure.undecided_if(stall.reason(Instant::now()))) };
         // The client comes up beside Redis; what keeps it from that matters only where Redis itself does.
         let client = Data::client_or_new(self.data.known_client(), Arc::clone(&target), &namespace);
         let (ready, client) = tokio::join!(self.stage.while_they_start(ready), client);
