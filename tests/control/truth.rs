@@ -7,6 +7,7 @@ use std::time::Duration;
 
 crate::tests![
     only_what_manifests_give_is_filled_into_commands,
+    a_pod_reads_its_namespace_unless_it_or_its_account_opts_out,
     a_hook_that_takes_all_the_time_leaves_two_seconds,
     a_mounted_map_is_renewed_but_for_sub_paths,
     a_completed_pod_holds_its_claim,
@@ -42,6 +43,27 @@ async fn only_what_manifests_give_is_filled_into_commands() -> Result<()> {
         .await?;
     let told = scene.redis("redis", &["config", "get", "dbfilename"]).await?;
     ensure!(told.ends_with("x-$(HOSTNAME)-$(REDIS_VERSION).rdb"), "{told}");
+    scene.end().await
+}
+
+/// `shouldAutomount` of the ServiceAccount admission plugin: the pod decides before its account.
+async fn a_pod_reads_its_namespace_unless_it_or_its_account_opts_out() -> Result<()> {
+    let scene = Scene::new().await?;
+    let account =
+        json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": "closed" }, "automountServiceAccountToken": false });
+    scene.put(&[account]).await?;
+    for (app, spec, has_file) in [
+        ("plain", json!({}), true),
+        ("pod-opts-out", json!({ "automountServiceAccountToken": false }), false),
+        ("account-opts-out", json!({ "serviceAccountName": "closed" }), false),
+        ("pod-opts-in", json!({ "serviceAccountName": "closed", "automountServiceAccountToken": true }), true),
+    ] {
+        scene.put(&[shell(app, "exec sleep 100", &json!([]), spec)]).await?;
+        scene.ready_pod(app).await?;
+        let read = "cat /var/run/secrets/kubernetes.io/serviceaccount/namespace 2>/dev/null || echo none";
+        let told = scene.run(app, "redis", &["sh", "-c", read]).await?;
+        ensure!(told == if has_file { key("Pod", app).namespace } else { "none".into() }, "{app}: {told}");
+    }
     scene.end().await
 }
 

@@ -43,7 +43,7 @@ const POD: &[(&str, Field)] = &[
     ("hostAliases", Done),
     ("serviceAccountName", Done),
     ("serviceAccount", Done),
-    ("automountServiceAccountToken", Harmless),
+    ("automountServiceAccountToken", Done),
     ("enableServiceLinks", Done),
     ("imagePullSecrets", Harmless),
     ("priorityClassName", Harmless),

@@ -119,6 +119,10 @@ fn overlaid(overlay: &Overlay, root: &Path) -> io::Result<()> {
             copied(lower, root)?;
         }
     }
+    // An image may link `/var/run` to a `/run` that it lacks.
+    if fs::symlink_metadata(root.join("run")).is_err() {
+        fs::create_dir(root.join("run")).map_err(doing("making /run"))?;
+    }
     for name in ["dev", "proc", "sys"] {
         let path = root.join(name);
         // A link would lead out of the container.

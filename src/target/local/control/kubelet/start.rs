@@ -4,7 +4,7 @@ use super::{
     super::{
         super::runtime::{self, ContainerSpec, Root},
         addresses,
-        json::{list, strings, text},
+        json::{key_of, list, strings, text},
         store::Store,
     },
     environment::{self, Environment},
@@ -74,7 +74,7 @@ pub(super) fn specification(
         directories: image.directories.clone(),
         read_only: context["readOnlyRootFilesystem"] == true,
     };
-    for (path, content) in network_files(pod, &hostname) {
+    for (path, content) in network_files(pod, &hostname).into_iter().chain(namespace_file(store, pod)) {
         root.files.insert(PathBuf::from(path), (content.into_bytes(), 0o644, 0, 0));
     }
     let directory = match text(container, "/workingDir") {
@@ -121,6 +121,14 @@ pub(super) fn hostname(pod: &Value) -> String {
     let own = text(pod, "/spec/hostname");
     let name = if own.is_empty() { text(pod, "/metadata/name") } else { own };
     name.chars().take(63).collect::<String>().trim_end_matches(['-', '.']).to_owned()
+}
+
+/// The file of the service account from which scripts read their namespace. There is no token beside it, since pods reach no API server.
+fn namespace_file(store: &Store, pod: &Value) -> Option<(&'static str, String)> {
+    let namespace = text(pod, "/metadata/namespace");
+    let account = store.get(&key_of("ServiceAccount", namespace, text(pod, "/spec/serviceAccountName")));
+    let wanted = pod["spec"]["automountServiceAccountToken"].as_bool().or_else(|| account?["automountServiceAccountToken"].as_bool());
+    wanted.unwrap_or(true).then(|| ("/var/run/secrets/kubernetes.io/serviceaccount/namespace", namespace.to_owned()))
 }
 
 fn network_files(pod: &Value, hostname: &str) -> [(&'static str, String); 3] {
