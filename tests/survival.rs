@@ -134,3 +134,13 @@ fn the_master_that_sentinels_chose_is_asked_and_not_the_old_one() {
     let result = &master.unwrap_or_else(|| panic!("{report:#}"))["results"]["pod-deleted"];
     assert_eq!((result["fate"].as_str(), result["acknowledged"].as_u64(), exit), (Some("keeps"), Some(300), Some(0)), "{report:#}");
 }
+
+#[rstest]
+#[case::in_a_loop("until no-such-tool; do sleep 0.1; done", "not-tried", 4)]
+#[case::once("no-such-tool; sleep 3", "keeps", 0)]
+fn a_tool_that_a_stand_in_lacks_is_not_blamed_on_the_manifests(#[case] script: &str, #[case] fate: &str, #[case] code: i32) {
+    let init = format!("initContainers: [{{name: wait, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:");
+    let (report, exit) = verify(&deployment(AOF, CLAIM, "/data").replace("containers:", &init), &["--event", "container-killed"]);
+    assert_eq!((fates(&report)[0].1.as_str(), exit), (fate, Some(code)), "{report:#}");
+    assert_eq!(report.to_string().contains("no-such-tool: not found, at redis.yaml:9"), fate == "not-tried", "{report:#}");
+}

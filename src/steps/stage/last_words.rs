@@ -2,7 +2,11 @@
 
 use crate::{
     fault::key_of,
-    manifest::{Object, ObjectKey, Place, Workload, roles::Config},
+    manifest::{
+        Object, ObjectKey, Place, Workload,
+        json::{list, text},
+        roles::Config,
+    },
     steps::{
         Failure, Step,
         stage::{
@@ -10,17 +14,19 @@ use crate::{
             live::{is_ending, is_of},
         },
     },
-    target::{Capability, ContainerRef, Obstacle, RESTARTS, hopeless},
+    target::{Capability, ContainerRef, Obstacle, RESTARTS, Target, hopeless},
     verdict::Cause,
-    wait::{Look, Until},
+    wait::{Look, Until, watched},
 };
 use serde_json::json;
-use std::{future::Future, time::Duration};
+use std::{collections::BTreeSet, future::Future, time::Duration};
 
 /// How many lines of a container's last words are told.
 const LAST_WORDS: usize = 6;
 /// Longer than any wait beside which programs are watched.
 const ALL_THE_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// An init container that misses the same tool this often is taken to wait for it in a loop.
+const REPEATS: usize = 5;
 
 impl Stage {
     /// Waits for an answer of Redis or of a Sentinel, but not once one of them ends again and again: it would never come.
@@ -38,6 +44,7 @@ impl Stage {
         wait: impl Future<Output = Step<T>>,
     ) -> Step<T> {
         let target = self.target().await?;
+        let missing_tool = self.missing_tool(programs.iter().map(|(workload, _)| workload.clone()).collect()).await?;
         let ended = Until::within(ALL_THE_TIME).on(target.changes()).every(Duration::from_secs(1)).met::<_, Failure, _>(
             "a program that does not start",
             || async {
@@ -54,11 +61,39 @@ impl Stage {
         let (workload, pod, obstacle) = tokio::select! {
             biased;
             answer = wait => return answer,
+            missing = missing_tool => return Err(missing?),
             ended = ended => ended?,
         };
         let set = self.set()?;
         let object = set.get(&workload).ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))?;
         Err(self.not_started(object, &pod, &obstacle).await)
+    }
+
+    /// A wait that ends when an init container of these workloads keeps calling a tool that the stand-in for its image lacks.
+    pub(in crate::steps) async fn missing_tool(
+        &mut self,
+        workloads: BTreeSet<ObjectKey>,
+    ) -> Step<impl Future<Output = Step<Failure>> + use<>> {
+        let (target, set) = (self.target().await?, self.set()?);
+        let pulled = self.applied().map(|applied| applied.pulled.clone()).unwrap_or_default();
+        // Progress shows the wait beside which this one runs.
+        Ok(watched(drop, async move {
+            let look = || async {
+                for object in workloads.iter().filter_map(|workload| set.get(workload)) {
+                    for container in running_init_containers(target.as_ref(), &object.key()).await? {
+                        let Some(image) = image_of(object, &container.container).filter(|image| !pulled.contains(image)) else { continue };
+                        // Its pod may be gone by now.
+                        let Ok(log) = target.logs(&container, false).await else { continue };
+                        if let Some(words) = repeated_miss(&String::from_utf8_lossy(&log)) {
+                            let place = container_place(object, &container.container).unwrap_or_else(|| object.place.clone());
+                            return Ok(Look::Ready(Failure::unsupported(Capability::Program(image), format!("{words}, at {place}"))));
+                        }
+                    }
+                }
+                Ok(Look::NotYet("no tool is missing".into()))
+            };
+            Until::within(ALL_THE_TIME).every(Duration::from_secs(2)).met("an init container that lacks a tool", look).await
+        }))
     }
 
     /// What is told of a Redis that does not start.
@@ -99,7 +134,7 @@ impl Stage {
             |words: &str| ["executable file not found", "no such file or directory"].iter().any(|missing| words.contains(missing));
         // Where this machine's programs run in an image's place, a typing error and a missing tool look alike.
         if !self.applied().is_ok_and(|applied| applied.pulled.contains(&image)) {
-            let missing = cause.last_words.iter().find(|line| line.ends_with(": not found") || line.ends_with(": command not found"));
+            let missing = cause.last_words.iter().find(|line| misses_a_tool(line));
             let missing = if is_missing(words) { Some(words) } else { missing.map(String::as_str) };
             if let Some(words) = missing {
                 let place = container_place.unwrap_or_else(|| object.place.clone());
@@ -138,6 +173,34 @@ impl Stage {
         }
         Vec::new()
     }
+}
+
+async fn running_init_containers(target: &dyn Target, workload: &ObjectKey) -> Step<Vec<ContainerRef>> {
+    let mut running = Vec::new();
+    for pod in target
+        .list("Pod", Some(&workload.namespace))
+        .await?
+        .iter()
+        .filter(|pod| is_of(pod, workload) && pod["status"]["phase"] == "Pending")
+    {
+        let statuses = list(pod, "/status/initContainerStatuses").iter().filter(|status| status["state"]["running"].is_object());
+        running.extend(statuses.map(|status| ContainerRef {
+            namespace: workload.namespace.clone(),
+            pod: key_of(pod).name,
+            container: text(status, "/name").to_owned(),
+        }));
+    }
+    Ok(running)
+}
+
+/// Whether a shell says in this line that it does not find a command.
+fn misses_a_tool(line: &str) -> bool {
+    line.ends_with(": not found") || line.ends_with(": command not found")
+}
+
+/// The last such line of a log, if the log repeats it.
+fn repeated_miss(log: &str) -> Option<&str> {
+    log.lines().rfind(|line| misses_a_tool(line)).filter(|last| log.lines().filter(|line| line == last).count() >= REPEATS)
 }
 
 /// The lines that tell why a program ended: from the error on, if Redis names one, else the last ones.

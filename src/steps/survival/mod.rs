@@ -159,8 +159,15 @@ impl World {
             return Err(no_program(&without, &place));
         }
         let limit = self.stage.start_limit()? * self.stage.pods_in_turn()?;
-        self.ask_what_is_open(limit).await?;
-        let found = self.find_serving(limit, &BTreeMap::new()).await?;
+        let missing_tool = self.stage.missing_tool([redis.workload].into()).await?;
+        let started = async {
+            self.ask_what_is_open(limit).await?;
+            self.find_serving(limit, &BTreeMap::new()).await
+        };
+        let found = tokio::select! {
+            found = started => found?,
+            missing = missing_tool => return Err(missing?),
+        };
         for stuck in found.stuck {
             if found.serving.is_empty() {
                 return Err(stuck.failure);
