@@ -85,10 +85,29 @@ impl Stage {
 }
 
 impl World {
+    /// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
+    /// they do, and refuses `BGSAVE` meanwhile.
+    async fn first_sync_is_over(&mut self) -> Step {
+        if self.fault.began.is_some() {
+            return Ok(());
+        }
+        self.have_met().await?;
+        let (members, client) = (self.group().await?.look().await?, self.client().await?);
+        let Some(master) = members.masters().next() else { return Ok(()) };
+        Until::within(self.stage.patience())
+            .met(format!("{} to finish the snapshot for its replicas", master.name), || async {
+                let reply = client.command(&master.endpoint, &["INFO", "persistence"]).await?;
+                let saves = reply.text().is_some_and(|info| told_by(&info, "rdb_bgsave_in_progress") == Some("1"));
+                Ok(if saves { Look::NotYet("it is in progress".into()) } else { Look::Ready(()) })
+            })
+            .await
+    }
+
     /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
     pub(super) async fn carry_out(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
         if self.stage.applied().is_ok() {
             if self.stage.sentinels()?.is_some() {
+                self.first_sync_is_over().await?;
                 self.the_master_is_about_to_go().await?;
                 self.stage.spoken_of = None;
             }
