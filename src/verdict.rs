@@ -18,6 +18,9 @@ pub use mutation::{Fate, MutantResult, Mutation};
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
 
+/// The prefix of a note that contradicts a claim of the document.
+pub(crate) const REFUTED: &str = "refuted as written: ";
+
 /// What became of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]

@@ -214,6 +214,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
         | rbac/rolebinding.yaml          |
         | configmap/agentsmith-config.yaml |
 
+    @deploys
     Scenario: the development overlay answers
       When the variant "dev" is applied
       Then every pod has the account and the configuration that it asks for

@@ -15,7 +15,7 @@ Feature: Redis as the distributed cache of AIKernel
       Given Redis runs from the manifests
       Then one Redis is master and 2 follow it
 
-  @HA-2
+  @HA-2 @deploys
   Rule: One apply deploys it, and each pod answers under its own name
     Sections "Initial Deployment", "Connection Strings".
 
@@ -302,6 +302,7 @@ Feature: Redis as the distributed cache of AIKernel
         """
       And TLS is turned on with what that Secret holds
       Then Redis does not start, and says "tls-ca-cert-file or tls-ca-cert-dir must be specified"
+      And this refutes the document: "a certificate and a key are not enough for TLS; Redis also needs a CA certificate"
 
     @long
     Scenario: the runbook's way keeps the data
@@ -396,6 +397,7 @@ Feature: Redis as the distributed cache of AIKernel
         """
       Then one Redis is master and 2 follow it
       And every acknowledged write is lost
+      And this refutes the document: "copying dump.rdb into the pod and deleting the pod restores nothing"
 
     Scenario: the runbook's backup and restore bring everything back
       Given Redis runs from the manifests
@@ -459,6 +461,7 @@ Feature: Redis as the distributed cache of AIKernel
         maxmemory-policy allkeys-lru  # Or allkeys-lfu for frequency-based eviction
         """
       Then Redis does not start, and names the line "maxmemory 4gb  # For larger datasets"
+      And this refutes the document: "Redis does not start with the tuning snippets, because a comment may not follow a setting"
 
     @shared
     Scenario: there is room for more than the data

@@ -1,7 +1,7 @@
 Feature: What Prometheus and Grafana see of AIKernel's cache
   What the document "Redis Distributed Cache" promises under "Monitoring".
 
-  @HA-16
+  @HA-16 @metrics
   Rule: Metrics of Redis and of the cache can be scraped
     Section "Prometheus Metrics".
 

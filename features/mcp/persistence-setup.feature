@@ -54,11 +54,13 @@ Feature: Redis persistence for the MCP servers
       And clients have written tenants to databases 0, 1 and 2
       Then the data directory holds "appendonlydir"
       And the data directory does not hold "appendonly.aof"
+      And this refutes the document: "Redis 7 writes the folder appendonlydir, not the file appendonly.aof"
 
   @MCP-P4
   Rule: One apply brings up everything, the claim included
     Sections "Kustomization Update", "Apply Changes". That the claim must come before the Deployment is traced as not needed.
 
+    @deploys
     Scenario: applied from nothing
       When the manifests are applied
       Then the claim "redis-data-pvc" in namespace "mcp" is bound within 60 seconds

@@ -13,6 +13,7 @@ use crate::{
     },
     target::{ContainerRef, hopeless},
     traffic::{Answer, Endpoint, Limits},
+    verdict::REFUTED,
     wait::{Look, Until},
 };
 use cucumber::{given, then, when};
@@ -459,7 +460,15 @@ async fn redis_may_not_write(world: &mut World) -> Step {
             Ok(Look::NotYet(format!("{} pods, none of which says so", pods.len())))
         })
         .await?;
-    world.stage.note(format!("refuted as written: {said}"));
+    world.stage.note(said);
+    world.stage.note(format!("{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a new volume"));
+    Ok(())
+}
+
+/// Ends a scenario that shows a claim of the document to be wrong. The report lists this text in a section of its own.
+#[then(expr = "this refutes the document: {string}")]
+async fn this_refutes_the_document(world: &mut World, finding: String) -> Step {
+    world.stage.note(format!("{REFUTED}{finding}"));
     Ok(())
 }
 
