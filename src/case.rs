@@ -6,7 +6,7 @@ mod subject;
 use crate::{
     evidence::slug,
     mutants::Mutant,
-    spec::Scenario,
+    spec::{BUILT_IN, Scenario},
     target::{Target, TargetError},
     verdict::survival,
 };
@@ -142,6 +142,12 @@ impl Case {
     #[must_use]
     pub fn is_generic(&self) -> bool {
         self.guarantee.starts_with("GEN-")
+    }
+
+    /// Whether the guarantee is of a document that comes with the program, and not of a user's own feature.
+    pub(crate) fn is_built_in(&self) -> bool {
+        BUILT_IN.iter().any(|(name, _)| *name == self.subject.system.name)
+            && ["MCP-", "BUS-", "HA-"].iter().any(|prefix| self.guarantee.starts_with(prefix))
     }
 
     /// What happens to Redis in the scenario, as its tags say.

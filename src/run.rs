@@ -175,7 +175,7 @@ impl Runner {
             };
             begun.push(StepResult { text: text.clone(), took: start.elapsed() });
             if let Err(panic) = ended {
-                let failure = Failure::take().unwrap_or_else(|| Failure::broken(said(panic.as_ref())));
+                let failure = world.explained(Failure::take().unwrap_or_else(|| Failure::broken(said(panic.as_ref()))));
                 return (failure.clone().at(text), begun, Some(failure));
             }
         }

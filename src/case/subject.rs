@@ -74,23 +74,28 @@ impl Subject {
 
     /// The set that is applied.
     pub async fn manifests(&self) -> Rendered {
-        let supplied = self.supplied.get_or_init(|| async {
-            let set = self.render(&self.system.manifests).await?;
-            if self.with.is_empty() {
-                return Ok(set);
-            }
-            let mut set = set.as_ref().clone();
-            for path in &self.with {
-                for object in &self.render(path).await?.objects {
-                    match set.objects.iter_mut().find(|known| known.key() == object.key()) {
-                        Some(known) => *known = object.clone(),
-                        None => set.objects.push(object.clone()),
-                    }
+        self.supplied.get_or_init(|| async { self.supply(self.render(&self.system.manifests).await?).await }).await.clone()
+    }
+
+    /// The set with the objects of `--with`. They replace those of the same name, unless the set is a variant that changes them.
+    pub(crate) async fn supply(&self, set: Arc<ManifestSet>) -> Rendered {
+        if self.with.is_empty() {
+            return Ok(set);
+        }
+        let (base, mut supplied) = (self.render(&self.system.manifests).await?, set.as_ref().clone());
+        for path in &self.with {
+            for object in &self.render(path).await?.objects {
+                let key = object.key();
+                if set.get(&key).zip(base.get(&key)).is_some_and(|(variant, base)| variant.json != base.json) {
+                    continue;
+                }
+                match supplied.objects.iter_mut().find(|known| known.key() == key) {
+                    Some(known) => *known = object.clone(),
+                    None => supplied.objects.push(object.clone()),
                 }
             }
-            Ok(Arc::new(set))
-        });
-        supplied.await.clone()
+        }
+        Ok(Arc::new(supplied))
     }
 
     /// Of the set that is applied what its Redis needs, and what has nothing to do with it in one sentence.
@@ -134,7 +139,7 @@ impl Subject {
     pub async fn variant(&self, name: &str) -> Variant {
         let overlay = self.system.tree.join("overlays").join(name);
         if overlay.is_dir() {
-            let rendered = self.render(&overlay).await;
+            let rendered = async { self.supply(self.render(&overlay).await?).await }.await;
             return Variant::Overlay(overlay, rendered);
         }
         Variant::Derived

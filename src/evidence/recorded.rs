@@ -22,6 +22,9 @@ use tokio::sync::watch;
 /// Bytes of a command's output that go into the timeline.
 const SHOWN: usize = 4096;
 
+/// Changes objects before they are applied.
+type Prepare = Box<dyn Fn(&[Object]) -> Vec<Object> + Send + Sync>;
+
 /// Decorates a target.
 pub struct Recorded<T: ?Sized> {
     inner: Arc<T>,
@@ -30,12 +33,18 @@ pub struct Recorded<T: ?Sized> {
     manner: Manner,
     /// What each look saw last, and how many saw the same since.
     seen: Mutex<HashMap<String, (Value, u64)>>,
+    prepare: Prepare,
 }
 
 impl<T: Target + ?Sized> Recorded<T> {
     /// Records every call of `inner`; verbs that are not for scenarios of this manner are refused.
     pub fn new(inner: Arc<T>, evidence: Evidence, manner: Manner) -> Self {
-        Self { inner, evidence, manner, seen: Mutex::default() }
+        Self { inner, evidence, manner, seen: Mutex::default(), prepare: Box::new(<[Object]>::to_vec) }
+    }
+
+    /// Changes objects in this way before they are recorded and applied.
+    pub(crate) fn preparing(self, prepare: impl Fn(&[Object]) -> Vec<Object> + Send + Sync + 'static) -> Self {
+        Self { prepare: Box::new(prepare), ..self }
     }
 
     /// Notes a look unless it saw what the one before saw.
@@ -135,6 +144,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
+        let objects = &(self.prepare)(objects);
         for object in objects {
             self.evidence.secrets_of(&object.json);
         }

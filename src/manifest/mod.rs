@@ -59,6 +59,7 @@ pub use self::{
     yaml::embedded,
 };
 pub use error::ManifestError;
+pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{

@@ -1,5 +1,7 @@
 //! Which objects of a set Redis needs: the workloads that run it or speak to it, what they refer to, and what selects them.
 
+mod system;
+
 use super::{ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in, json::text, selector, stand_in::nearly::is_nearly};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -40,7 +42,11 @@ impl ManifestSet {
         let is_needed = |(index, _): &(usize, &Object)| needed.indices.contains(index);
         let (kept, rest): (Vec<_>, Vec<_>) = self.objects.iter().enumerate().partition(is_needed);
         let objects = kept.into_iter().map(|(_, object)| object.clone()).collect();
-        Relevant { set: Self { objects, remarks: self.remarks.clone() }, left_alone: left_alone(&rest), missing: needed.missing }
+        Relevant {
+            set: Self { objects, remarks: self.remarks.clone() },
+            left_alone: left_alone(rest.iter().map(|(_, object)| object.kind())),
+            missing: needed.missing,
+        }
     }
 
     /// The claims that no workload mounts, by their places in the set: one was most likely meant to hold the data.
@@ -63,10 +69,12 @@ fn sets_redis_up(job: &Workload<'_>) -> bool {
         && job.containers().any(|container| ["redis", "valkey"].iter().any(|name| container.image().base().contains(name)))
 }
 
-fn left_alone(rest: &[(usize, &Object)]) -> Option<String> {
+/// One sentence about the unrelated objects, given the kind of each; `None` if there are none.
+pub(crate) fn left_alone<'k>(rest: impl Iterator<Item = &'k str>) -> Option<String> {
+    let rest: Vec<&str> = rest.collect();
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
-    for (_, object) in rest {
-        *kinds.entry(object.kind()).or_default() += 1;
+    for kind in &rest {
+        *kinds.entry(kind).or_default() += 1;
     }
     let mut kinds: Vec<(&str, usize)> = kinds.into_iter().collect();
     kinds.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

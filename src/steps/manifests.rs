@@ -231,11 +231,22 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     field_is(world, "/securityContext/allowPrivilegeEscalation", &Value::Bool(false))
 }
 
+/// The built-in document forbids storage for Redis only. These are the other workloads, and the claims and volumes that they use.
+fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
+    if !world.stage.case.is_built_in() {
+        return Ok(Vec::new());
+    }
+    let (redis, idle) = (world.stage.redis()?.workload, set.idle_claims());
+    let is_for_redis = |key: &ObjectKey| *key == redis || (key.name.contains("redis") && idle.values().any(|claim| claim.key() == *key));
+    Ok(set.objects.iter().map(Object::key).filter(|key| !is_for_redis(key)).collect())
+}
+
 /// Searches the manifests for persistent storage. The data of Redis must not outlive its pod.
 #[then("no object is a PersistentVolume or a claim, or asks for one")]
 async fn no_object_persists(world: &mut World) -> Step {
-    let set = world.stage.set()?;
-    for object in &set.objects {
+    let set = world.stage.written()?;
+    let of_others = storage_of_others(world, &set)?;
+    for object in set.objects.iter().filter(|object| !of_others.contains(&object.key())) {
         let key = object.key();
         if matches!(key.kind.as_str(), "PersistentVolume" | "PersistentVolumeClaim") {
             return Err(Failure::violated_at(object.place.clone(), format!("{key} is there")));
@@ -253,7 +264,7 @@ async fn no_object_persists(world: &mut World) -> Step {
         let volumes = Workload::of(object).map(|workload| object.items_at(&format!("{}/volumes", workload.pod_spec())));
         for (pointer, volume) in volumes.into_iter().flatten() {
             if volume.get("persistentVolumeClaim").is_some() || volume.pointer("/ephemeral/volumeClaimTemplate").is_some() {
-                return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} mounts a claim")));
+                return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} mounts a claim as volume {}", volume["name"])));
             }
         }
     }

@@ -78,7 +78,7 @@ impl Stage {
         let Ok(redis) = self.redis() else { return Ok(()) };
         let set = self.set_of(folder).await?;
         if set.get(&redis.workload).is_some() {
-            self.keep_set(set);
+            self.adopt_set(set).await?;
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl World {
             }
             self.a_fault_begins(what);
         }
-        let target = self.stage.target().await?;
+        let target = self.stage.target_of_runbooks().await?;
         let block = &with_names_of_here(block, target.as_ref());
         let runbook = Runbook::new(std::env::temp_dir()).map_err(|error| Failure::broken(error.to_string()))?;
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

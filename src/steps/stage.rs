@@ -1,6 +1,7 @@
 //! The stage of a scenario: which manifests, on which target, and what applying them came to.
 
 pub(super) mod address;
+pub(super) mod invented;
 pub(super) mod last_words;
 pub(super) mod live;
 pub(super) mod obstacles;
@@ -12,6 +13,7 @@ pub(super) mod workload;
 mod apply;
 mod places;
 mod sets;
+mod stand_ins;
 
 use crate::{
     case::{Case, Places},
@@ -33,7 +35,12 @@ pub(in crate::steps) struct Stage {
     pub(in crate::steps) spoken_of: Option<String>,
     places: Arc<Places>,
     target: Option<Arc<dyn Target>>,
+    /// The same target, without the recording of its calls.
+    unrecorded: Option<Arc<dyn Target>>,
     set: Option<Arc<ManifestSet>>,
+    stand_ins: stand_ins::StandIns,
+    /// Why a violation may be due to a stand-in and not to the manifests.
+    pub(in crate::steps) doubt: Option<String>,
     /// Who is who in it, found out when it is first asked for: scripts are read for that.
     roles: OnceCell<Arc<Roles>>,
     applied: Option<Applied>,
@@ -66,7 +73,10 @@ impl Stage {
             spoken_of: None,
             places,
             target: None,
+            unrecorded: None,
             set: None,
+            stand_ins: stand_ins::StandIns::default(),
+            doubt: None,
             roles: OnceCell::new(),
             applied: None,
             mutated: false,
@@ -120,6 +130,7 @@ impl Stage {
 
     /// Gives the place back, which takes the target down unless others are still looking at it.
     pub(in crate::steps) async fn down(&mut self) -> Step {
+        self.unrecorded = None;
         Ok(self.places.give_back(&self.case, self.target.take()).await?)
     }
 
@@ -157,9 +168,19 @@ impl Stage {
             return Ok(Arc::clone(target));
         }
         let target = self.places.take(&self.case).await?;
+        self.unrecorded = Some(Arc::clone(&target));
         let target: Arc<dyn Target> = Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
         Ok(target)
+    }
+
+    /// The target for the `kubectl` of a runbook. What it applies is changed to fit the cluster, as the manifests were.
+    pub(in crate::steps) async fn target_of_runbooks(&mut self) -> Step<Arc<dyn Target>> {
+        let target = self.target().await?;
+        let (Some(unrecorded), Some(_)) = (&self.unrecorded, &self.applied) else { return Ok(target) };
+        let (stand_ins, written) = (self.stand_ins.clone(), self.written()?);
+        let recorded = Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
+        Ok(Arc::new(recorded.preparing(move |objects| stand_ins.fit(&written.objects, objects))))
     }
 
     /// Other objects were applied than those of the last `apply`.

@@ -7,7 +7,13 @@ mod ready;
 use crate::{
     case::{Case, Places},
     evidence::Evidence,
-    steps::{data::Data, failure::Step, faults::FaultLog, stage::Stage, survival::Trial},
+    steps::{
+        data::Data,
+        failure::{Failure, Step},
+        faults::FaultLog,
+        stage::Stage,
+        survival::Trial,
+    },
     target::{ContainerRef, Target},
     traffic::Progress,
     verdict::Outcome,
@@ -48,6 +54,11 @@ impl World {
     #[must_use]
     pub fn mutated(&self) -> bool {
         self.stage.mutated()
+    }
+
+    /// The failure of a step, in the light of what stood in for parts of the manifests.
+    pub(crate) fn explained(&self, failure: Failure) -> Failure {
+        failure.unless(self.stage.doubt.clone())
     }
 
     /// What was noted.

@@ -17,7 +17,8 @@ impl Stage {
     /// The namespaces of the manifests and nothing else: what a document lays into them before it applies the rest has a place.
     pub(in crate::steps) async fn only_namespaces_are_there(&mut self) -> Step {
         let set = self.rendered(".").await?;
-        let namespaces: Vec<_> = set.of_kind("Namespace").cloned().collect();
+        let mut namespaces = self.namespaces_in_no_file(&set.objects).await?;
+        namespaces.extend(set.of_kind("Namespace").cloned());
         self.keep_set(set);
         self.target().await?.apply(&namespaces).await?;
         Ok(())

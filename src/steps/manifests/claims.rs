@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Object, ObjectKey, Quantity, json},
     steps::{Failure, Step, World, stage::live::last_event},
-    target::Target,
+    target::{Capability, Target},
     wait::{Look, Until},
 };
 use cucumber::{given, then, when};
@@ -21,7 +21,7 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
 /// The claim as the manifests have it.
 fn claim(world: &World, namespace: &str, name: &str) -> Step<Object> {
     let key = claim_key(namespace, name);
-    let set = world.stage.set()?;
+    let set = world.stage.written()?;
     set.objects.iter().find(|object| object.key() == key).cloned().ok_or_else(|| missing(world, &key))
 }
 
@@ -82,7 +82,7 @@ async fn the_claim_names_no_class(world: &mut World, name: String, namespace: St
 #[then(expr = "the claim {string} in namespace {string} is bound within {int} seconds")]
 async fn the_claim_is_bound(world: &mut World, name: String, namespace: String, seconds: u64) -> Step {
     let key = claim_key(&namespace, &name);
-    if world.stage.set()?.objects.iter().all(|object| object.key() != key) {
+    if world.stage.written()?.objects.iter().all(|object| object.key() != key) {
         return Err(missing(world, &key));
     }
     let target = world.stage.target().await?;
@@ -162,7 +162,7 @@ async fn the_claim_is_pending(world: &mut World, name: String, namespace: String
 async fn applied_without_the_claim(world: &mut World, name: String) -> Step {
     let set = world.stage.take_set(".").await?;
     let rest: Vec<Object> = set.objects.iter().filter(|object| !is_claim(object, &name)).cloned().collect();
-    if rest.len() == set.objects.len() {
+    if !world.stage.written()?.objects.iter().any(|object| is_claim(object, &name)) {
         let failure = Failure::violated(format!("there is no claim {name} in the manifests that could come later"));
         return Err(failure.pointing_to(world.stage.place_of_data()));
     }
@@ -184,7 +184,7 @@ fn is_claim(object: &Object, name: &str) -> bool {
 #[then(expr = "the variant {string} changes only the storage class of the claim {string}, to {string}")]
 async fn the_variant_changes_only_the_class(world: &mut World, variant: String, name: String, class: String) -> Step {
     let base = world.stage.rendered(".").await?;
-    let changed = world.stage.take_set(&variant).await?;
+    let changed = world.stage.read_set(&variant).await?;
     let differences = base.differences(changed.as_ref());
     let is_named = |object: &Object| is_claim(object, &name) && object.json["spec"]["storageClassName"] == class.as_str();
     if differences.is_empty() && base.objects.iter().any(is_named) {
@@ -208,6 +208,15 @@ async fn the_claim_is_patched(world: &mut World, name: String, namespace: String
     let key = claim_key(&namespace, &name);
     let target = world.stage.target().await?;
     let before = target.get(&key).await?.ok_or_else(|| missing(world, &key))?;
+    claim(world, &namespace, &name)?;
+    let class =
+        ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name: json::text(&before, "/spec/storageClassName").into() };
+    if let (Some(written), Some(applied)) = (world.stage.written()?.get(&class), world.stage.set()?.get(&class))
+        && written.json["allowVolumeExpansion"] == true
+        && written.json["provisioner"] != applied.json["provisioner"]
+    {
+        return Err(Failure::unsupported(Capability::VolumeExpansion, format!("this cluster lacks the provisioner of {class}")));
+    }
     if is_at_least(&before["status"]["capacity"]["storage"], &size) {
         return Err(Failure::broken(format!(
             "{key} holds {} before the patch, so that growing to {size} cannot be tried",

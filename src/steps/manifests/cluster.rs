@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 /// Reads the manifests without applying them. Use it for scenarios that only check their text.
 #[given("the manifests")]
 async fn the_manifests(world: &mut World) -> Step {
-    world.stage.take_set(".").await.map(drop)
+    world.stage.read_set(".").await.map(drop)
 }
 
 /// Adds a storage class with this name to the cluster, so that claims can use it.

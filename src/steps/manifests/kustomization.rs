@@ -22,13 +22,18 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
         .iter()
         .flat_map(|object| object.items_at("/resources").filter_map(|(_, name)| name.as_str().map(ToOwned::to_owned)).collect::<Vec<_>>())
         .collect();
-    let missing: Vec<&str> = expected.iter().copied().filter(|name| !listed.iter().any(|listed| listed == name)).collect();
+    let missing: Vec<&str> = expected
+        .iter()
+        .copied()
+        .filter(|name| !listed.iter().any(|listed| listed.trim_start_matches("./") == name.trim_start_matches("./")))
+        .collect();
     if !missing.is_empty() {
         let resources = set.objects.first().map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
         return Err(Failure::violated_at(resources, format!("the kustomization does not list {}", missing.join(", "))));
     }
     let more: Vec<&str> = listed.iter().map(String::as_str).filter(|name| !expected.contains(name)).collect();
-    if !more.is_empty() {
+    // The built-in document says what must be listed, and does not forbid more.
+    if !more.is_empty() && !world.stage.case.is_built_in() {
         let resources = set.objects.first().map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
         return Err(Failure::violated_at(resources, format!("the kustomization lists {} as well", more.join(", "))));
     }
@@ -37,7 +42,7 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
 
 /// In a tree without the document's layout its nine resources are found by what they are.
 fn nine_by_role(world: &mut World, expected: usize) -> Step {
-    let (set, redis) = (world.stage.set()?, world.stage.redis()?);
+    let (set, redis) = (world.stage.written()?, world.stage.redis()?);
     let namespace = redis.workload.namespace.clone();
     let of_kind = |kind: &str| set.of_kind(kind).filter(|object| object.namespace() == namespace || object.name() == namespace).count();
     // One that is led astray by its address is a workload still: what it connects to is another promise.

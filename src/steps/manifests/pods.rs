@@ -57,7 +57,8 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     let applied = world.stage.applied()?.clone();
     // What asks for no pod now has none: scaled to zero, or due at another time.
     let asks = |object: &&Object| object.kind() != "CronJob" && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0));
-    let workloads: Vec<_> = set.objects.iter().filter(asks).map(Object::key).collect();
+    let workloads: Vec<_> = set.objects.iter().filter(asks).map(Object::key).filter(|key| world.stage.is_applied(key)).collect();
+    no_stand_in_hides_a_fault(&world.stage).inspect_err(|_| world.stage.doubt = None)?;
     if workloads.is_empty() {
         return Err(Failure::violated("the set has no pod at all"));
     }
@@ -105,6 +106,24 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
             Ok(Look::Ready(()))
         })
         .await
+}
+
+/// Fails if pods start only because of a stand-in. The built-in document lists a ServiceAccount and one ConfigMap, and no Secret.
+fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
+    let (set, written) = (stage.set()?, stage.written()?);
+    let must_be_in_a_file = |object: &&Object| match object.kind() {
+        "ServiceAccount" => true,
+        "ConfigMap" if written.of_kind("ConfigMap").next().is_none() => true,
+        "ConfigMap" | "Secret" => !stage.case.is_built_in(),
+        _ => false,
+    };
+    match set.objects.iter().filter(|object| stage.is_stand_in(&object.key())).find(must_be_in_a_file) {
+        Some(made) => Err(Failure::violated_at(
+            made.place.clone(),
+            format!("{} {:?} not found in the manifests", made.kind().to_lowercase(), made.name()),
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Whether the event says that the pod asks for what is not there. Whatever else keeps one from being made or started may pass, such as a

@@ -1,8 +1,9 @@
 //! Phrases about Secrets in the manifests.
 
 use crate::{
-    manifest::{Object, Place, json::bytes, pointer},
-    steps::{Failure, Step, World},
+    manifest::{Object, ObjectKey, Place, json::bytes, pointer},
+    steps::{Failure, Step, World, stage::invented::supply},
+    target::Capability,
 };
 use cucumber::then;
 use serde_json::Value;
@@ -11,17 +12,17 @@ use serde_json::Value;
 #[then(expr = "the key {string} of the secret {string} is {string}")]
 async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, expected: String) -> Step {
     // No pod can take a Secret of another namespace.
-    let (set, namespace) = (world.stage.set()?, world.stage.redis()?.workload.namespace);
-    let object = set
-        .objects
-        .iter()
-        .find(|object| {
-            object.json["kind"] == "Secret" && object.json["metadata"]["name"] == secret.as_str() && object.namespace() == namespace
-        })
-        .ok_or_else(|| {
-            let place = Place::of_file(&world.stage.case.subject.system.manifests);
-            Failure::violated_at(place, format!("there is no secret {secret} in namespace {namespace} of the manifests"))
-        })?;
+    let (set, namespace) = (world.stage.written()?, world.stage.redis()?.workload.namespace);
+    let wanted = ObjectKey { kind: "Secret".into(), namespace: namespace.clone(), name: secret.clone() };
+    let object = set.get(&wanted).ok_or_else(|| {
+        // A Secret is usually kept outside the files. It is a fault if it is in the wrong namespace, or if the applications do not use it.
+        let is_outside = world.stage.is_stand_in(&wanted) || set.workloads().count() == 1;
+        if world.stage.case.is_built_in() && is_outside && set.of_kind("Secret").all(|other| other.name() != secret) {
+            return Failure::unsupported(Capability::Field(key.clone()), supply(&wanted));
+        }
+        let place = Place::of_file(&world.stage.case.subject.system.manifests);
+        Failure::violated_at(place, format!("there is no secret {secret} in namespace {namespace} of the manifests"))
+    })?;
     let value = secret_value(object, &key)?;
     if value != expected {
         // Not the value: the address of a Redis may hold its password.

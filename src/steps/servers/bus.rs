@@ -2,7 +2,10 @@
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Place, Roles, Workload, json::holds},
-    steps::{Failure, Step, World, stage::servers::ports_of},
+    steps::{
+        Failure, Step, World,
+        stage::{invented::supply, servers::ports_of},
+    },
     traffic::{Client, HttpRequest, Limits},
     wait::{Look, Until},
 };
@@ -33,7 +36,8 @@ async fn dispatcher(world: &mut World) -> Step<(ObjectKey, String)> {
     let (set, redis) = (world.stage.set()?, world.stage.redis()?);
     let roles = Roles::of(set.as_ref());
     let clients = || roles.clients.iter().filter(|client| !client.ends && client.id.workload.namespace == redis.workload.namespace);
-    let found = clients().filter_map(|client| Some((client, ports_of(set.as_ref(), &client.id.workload)?))).next();
+    let reachable = clients().filter_map(|client| Some((client, ports_of(set.as_ref(), &client.id.workload)?)));
+    let found = reachable.min_by_key(|(client, _)| !client.id.workload.name.contains("dispatcher"));
     let Some((client, (service, port))) = found else {
         return Err(match led_astray(set.as_ref()) {
             Some(place) if clients().next().is_none() => {
@@ -77,6 +81,13 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
     let answer = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("{workload} to answer"), || async {
         Ok(match client.http(&request).await? {
             Ok(answer) if answer.status == 200 => Look::Ready(()),
+            // The document gives the dispatcher no API, so another one breaks no guarantee.
+            Ok(answer) if answer.status < 500 => {
+                return Err(Failure::skipped(format!(
+                    "{workload} answers GET /jobs with status {}: jobs can only be submitted through the API of the example dispatcher",
+                    answer.status
+                )));
+            }
             Ok(answer) => Look::NotYet(format!("status {}", answer.status)),
             Err(reason) => Look::NotYet(reason),
         })
@@ -257,6 +268,11 @@ async fn a_new_job_completes(world: &mut World) -> Step {
 /// Checks the expiry time of the job's Redis stream, and again after three more entries.
 #[then(expr = "its stream has a time to live of at most {int} seconds, which later entries do not renew")]
 async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
+    let (workload, _) = dispatcher(world).await?;
+    world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
+    if let Some(settings) = world.stage.stand_ins_of(&workload)?.iter().find(|key| key.kind == "ConfigMap") {
+        return Err(Failure::absent(supply(settings)));
+    }
     let job = submitted(world)?;
     let endpoint = world.stage.endpoint(0).await?;
     let first = world.command(&endpoint, &["PTTL", &job.stream]).await?.as_i64().unwrap_or(-2);

@@ -15,6 +15,10 @@ impl Stage {
     /// Applies objects, and before them the namespaces and storage classes that they use and that nothing makes; in a place that others
     /// share once for all of them.
     pub(in crate::steps) async fn apply(&mut self, objects: &[Object]) -> Step {
+        if self.set.is_some() {
+            self.needs_real_configuration()?;
+        }
+        let objects: &[Object] = &objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect::<Vec<_>>();
         let applied = match self.places.applied(&self.case) {
             None => self.apply_anew(objects).await?,
             Some(common) => {
@@ -52,8 +56,8 @@ impl Stage {
                 applied => break applied?,
             }
         };
-        for remark in &applied.remarks {
-            self.case.subject.remark(remark.clone());
+        for remark in self.condensed(&applied.remarks) {
+            self.case.subject.remark(remark);
         }
         let needed: Vec<(ObjectKey, String)> = match (self.set(), self.redis()) {
             (Ok(set), Ok(redis)) => needed(&set, &redis).iter().map(|needed| (redis.workload.clone(), needed.name().to_owned())).collect(),
@@ -126,7 +130,7 @@ impl Stage {
 }
 
 /// The storage classes that claims and templates of claims name.
-fn classes(objects: &[Object]) -> impl Iterator<Item = &str> {
+pub(super) fn classes(objects: &[Object]) -> impl Iterator<Item = &str> {
     let of_claims = objects.iter().filter(|object| object.kind() == "PersistentVolumeClaim").map(|claim| &claim.json);
     let templates = objects.iter().flat_map(|object| object.json.pointer("/spec/volumeClaimTemplates").and_then(Value::as_array)).flatten();
     let prepared = |claim: &&Value| claim["spec"]["volumeName"].as_str().is_some_and(|name| !name.is_empty());

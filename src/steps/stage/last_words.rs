@@ -148,7 +148,8 @@ impl Stage {
         } else {
             format!("its last words: {}", cause.last_words.join(" / "))
         };
-        Failure::violated(format!("{}, at {place}; {said}", cause.text)).standing_at([place]).caused_by(cause)
+        let failure = Failure::violated(format!("{}, at {place}; {said}", cause.text)).standing_at([place]).caused_by(cause);
+        self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt))
     }
 
     /// What runs in a container of the workload, by its role. Whatever else is in the pod of Redis keeps Redis from being ready.

@@ -78,7 +78,7 @@ impl Stage {
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: Vec<_> = fixtures.map(|fixture| fixture.program.clone()).collect();
         programs.iter().for_each(|program| self.helped_by(program));
-        Ok(())
+        self.needs_real_settings(workload)
     }
 }
 

@@ -4,7 +4,10 @@ use crate::{
     case::Variant,
     manifest::{ManifestSet, Surroundings, complete, home},
     mutants::Change,
-    steps::{Failure, Step, stage::Stage},
+    steps::{
+        Failure, Step,
+        stage::{Stage, stand_ins::StandIns},
+    },
     target::Capability,
 };
 use serde_json::json;
@@ -15,13 +18,34 @@ use std::{
 };
 
 impl Stage {
-    /// Takes the set of that name, `.` being the system's own, changes it if the case is a mutant's, and keeps it.
+    /// Takes the set of that name, `.` being the system's own, changes it if the case is a mutant's, and keeps it with its stand-ins.
     pub(in crate::steps) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
-        let mut set = self.mutate(set)?;
-        if self.case.is_generic() {
-            set = self.completed(&set).await?;
+        let written = self.mutate(set)?;
+        let set = if self.case.is_generic() { self.completed(&written).await? } else { self.with_stand_ins(&written).await? };
+        if name == "." {
+            self.summarise_unrelated(&written)?;
         }
+        self.record_set(set)
+    }
+
+    /// The same without stand-ins and without a cluster, for checks of the manifests alone.
+    pub(in crate::steps) async fn read_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+        let set = self.rendered(name).await?;
+        let set = self.mutate(set)?;
+        self.stand_ins = StandIns::default();
+        self.record_set(set)
+    }
+
+    /// Keeps a set that a runbook applied, with the objects of `--with` and its stand-ins.
+    pub(in crate::steps) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> Step {
+        let written = self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
+        let set = self.with_stand_ins(&written).await?;
+        self.keep_set(set);
+        Ok(())
+    }
+
+    fn record_set(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
         // Before anything of it is written down.
         for object in &set.objects {
             self.evidence().secrets_of(&object.json);

@@ -1,0 +1,125 @@
+//! `verify SYSTEM` on trees that depend on their owner's cluster, or that have one fault.
+
+use serde_json::Value;
+use std::{fs, process::Command};
+use tempfile::TempDir;
+
+/// The bus of agentsmith, pinned to a node pool, with a Secret outside the files and with unrelated objects.
+const BUS: &str = "
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: redis, namespace: agentsmith }
+spec:
+  selector: { matchLabels: { app: redis } }
+  template:
+    metadata: { labels: { app: redis } }
+    spec:
+      nodeSelector: { pool: storage }
+      containers:
+      - { name: redis, image: 'redis:7-alpine', args: [--maxmemory, 256mb, --maxmemory-policy, allkeys-lru, --save, ''] }
+---
+{ apiVersion: v1, kind: Service, metadata: { name: redis, namespace: agentsmith }, spec: { selector: { app: redis }, ports: [{ port: 6379 }] } }
+---
+apiVersion: v1
+kind: Pod
+metadata: { name: dispatcher, namespace: agentsmith, labels: { app: dispatcher } }
+spec:
+  nodeSelector: { kubernetes.io/hostname: rack-7 }
+  containers:
+  - name: dispatcher
+    image: agentsmith-dispatcher
+    env: [{ name: REDIS_URL, valueFrom: { secretKeyRef: { name: agentsmith-secrets, key: redis-url } } }]
+---
+{ apiVersion: v1, kind: Service, metadata: { name: dispatcher, namespace: agentsmith }, spec: { selector: { app: dispatcher }, ports: [{ port: 8080 }] } }
+---
+{ apiVersion: traefik.io/v1alpha1, kind: IngressRouteTCP, metadata: { name: open, namespace: agentsmith }, spec: { routes: [{ services: [{ name: redis }] }] } }
+---
+apiVersion: v1
+kind: Pod
+metadata: { name: blog, namespace: agentsmith }
+spec: { containers: [{ name: blog, image: example.org/blog }], volumes: [{ name: posts, persistentVolumeClaim: { claimName: posts } }] }
+";
+
+const SECRET: &str = "{ apiVersion: v1, kind: Secret, metadata: { name: agentsmith-secrets, namespace: agentsmith }, stringData: { redis-url: 'redis://redis:6379' } }";
+const OWN_SYSTEM: (&str, &str) = ("redis-conformance.yaml", "systems: { own: { features: own.feature, manifests: k8s } }");
+
+struct Report {
+    json: Value,
+    text: String,
+}
+
+impl Report {
+    fn of(files: &[(&str, &str)], arguments: &str) -> Self {
+        let folder = TempDir::new().expect("a folder");
+        for (name, text) in files {
+            let path = folder.path().join(name);
+            fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+            fs::write(path, text).expect("written");
+        }
+        let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+            .args(["verify", "--manifests", "k8s", "--report", "json=report.json"])
+            .args(arguments.split(' '))
+            .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
+            .current_dir(folder.path())
+            .output()
+            .expect("the program");
+        let json = serde_json::from_slice(&fs::read(folder.path().join("report.json")).expect("a report"));
+        let json = json.unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
+        Self { json, text: String::from_utf8_lossy(&output.stdout).into_owned() }
+    }
+
+    #[track_caller]
+    fn stands(&self, expected: &[&str]) {
+        let guarantees = self.json["guarantees"].as_array().expect("guarantees").iter();
+        let standings: Vec<&str> = guarantees.map(|guarantee| guarantee["standing"].as_str().expect("a standing")).collect();
+        assert_eq!(standings, expected, "{}", self.text);
+    }
+
+    #[track_caller]
+    fn says_once(&self, words: &str) {
+        assert_eq!(self.text.matches(words).count(), 1, "{words}\n{}", self.text);
+    }
+}
+
+#[test]
+fn stand_ins_start_the_pods_and_checks_read_what_was_written() {
+    let report =
+        Report::of(&[("k8s/bus.yaml", BUS)], "agentsmith --guarantee BUS-2 --guarantee BUS-9 --guarantee BUS-10 --guarantee BUS-12");
+    report.stands(&["holds", "violated", "holds-in-part", "holds"]);
+    report.says_once("2 objects have nothing to do with Redis and were left alone: 1 IngressRouteTCP, 1 Pod");
+    report.says_once("No node of this cluster has the label pool=storage");
+    report.says_once("supply it by --with FILE");
+    assert!(!report.text.contains("blog"), "{}", report.text);
+}
+
+#[test]
+fn an_invented_setting_of_redis_decides_nothing() {
+    let variable = "env: [{ name: SIZE, valueFrom: { configMapKeyRef: { name: tuning, key: size } } }], args: [--maxmemory, $(SIZE)";
+    let report = Report::of(&[("k8s/bus.yaml", &BUS.replace("args: [--maxmemory, 256mb", variable))], "agentsmith --guarantee BUS-1");
+    report.stands(&["undecided"]);
+    report.says_once("reads SIZE, and ConfigMap agentsmith/tuning is in no file: supply it by --with FILE");
+}
+
+#[test]
+fn a_variant_gets_the_supplied_secret_and_own_features_keep_every_object() {
+    let feature = r#"Feature: Own
+  @OWN-1
+  Rule: It runs
+    Scenario: from an overlay
+      Given Redis runs from the variant "other"
+      Then the key "redis-url" of the secret "agentsmith-secrets" is "redis://redis:6379"
+      When the document's commands are carried out
+        """
+        kubectl get pod blog -n agentsmith
+        """
+  @OWN-2
+  Rule: A stand-in is no claim of the manifests
+    Scenario: its size
+      Given Redis runs from the variant "other"
+      Then the claim "posts" in namespace "agentsmith" asks for "1Gi"
+"#;
+    let files = [("k8s/overlays/other/bus.yaml", BUS), ("secret.yaml", SECRET), ("own.feature", feature), OWN_SYSTEM];
+    let report = Report::of(&files, "own --with secret.yaml");
+    report.stands(&["holds", "violated"]);
+    report.says_once("1 object has nothing to do with Redis and was left alone: 1 IngressRouteTCP");
+}
