@@ -70,3 +70,62 @@ fn a_password_that_a_start_script_computes_is_not_told_as_missing() {
     assert!(reason.starts_with("Redis asks for a password that its start decides on: requirepass is"), "{report:#}");
     assert_eq!(result["fate"], "not-tried");
 }
+
+/// The result of one scenario with these steps.
+fn scenario(manifests: &str, steps: &[&str]) -> Value {
+    let feature = format!("Feature: Own\n@OWN-1\nRule: It holds\nScenario: one\n{}\n", steps.join("\n"));
+    verify(manifests, Some(&feature), &[])["guarantees"][0]["scenarios"][0].clone()
+}
+
+/// Ignores the options that a variant adds.
+const FIXED_START: &str = "command: [sh, -c, 'server=redis-server; exec $server --protected-mode no']";
+
+#[rstest::rstest]
+#[case("password", "", "passed", "sets requirepass")]
+#[case("password", FIXED_START, "skipped", "answers GET without a password")]
+#[case("appendfsync-always", FIXED_START, "skipped", "had no effect")]
+#[case("tls", "readinessProbe: {periodSeconds: 1, exec: {command: [redis-cli, ping]}}", "passed", "turns TLS on")]
+#[case("tls", FIXED_START, "skipped", "without TLS")]
+fn a_derived_variant_counts_only_if_it_took_effect(#[case] name: &str, #[case] start: &str, #[case] outcome: &str, #[case] why: &str) {
+    let certificate = if name == "tls" { "Given Redis has a certificate" } else { "Given the manifests" };
+    let runs = format!("And Redis runs from the variant {name:?}");
+    let service = "---\n{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}";
+    let result = scenario(&redis(start, service), &[certificate, &runs, "Then Redis is ready within 60 seconds"]);
+    assert!(result["outcome"] == outcome && result.to_string().contains(why), "{result:#}");
+}
+
+#[rstest::rstest]
+#[case::of_a_variable("$(echo $PASSWORD | cut -c1-)", "passed")]
+#[case::computed("$(echo $PASSWORD | sha1sum | cut -c1-20)", "skipped")]
+fn a_sentinel_is_asked_with_its_own_password(#[case] password: &str, #[case] outcome: &str) {
+    let sentinel = format!(
+        "      - name: sentinel
+        image: redis:7
+        env: [{{name: PASSWORD, value: only-for-sentinel}}, {{name: IP, valueFrom: {{fieldRef: {{fieldPath: status.podIP}}}}}}]
+        command:
+        - sh
+        - -c
+        - |
+          echo \"sentinel monitor m $IP 6379 1\" > /tmp/s.conf
+          exec redis-server /tmp/s.conf --sentinel --requirepass {password}"
+    );
+    let steps = ["Given Redis runs from the manifests", "Then every Sentinel names the same master and knows all others"];
+    let result = scenario(&redis("", &sentinel), &steps);
+    assert_eq!(result["outcome"], outcome, "{result:#}");
+}
+
+#[rstest::rstest]
+#[case("PING", "passed")]
+#[case("FLUSHALL", "failed")]
+fn a_backup_counts_only_if_a_new_redis_finds_the_data_in_it(#[case] before: &str, #[case] outcome: &str) {
+    let steps = [
+        "Given Redis runs from the manifests",
+        "And clients have written to the cache",
+        "When the document's procedure is carried out\n\"\"\"",
+        &format!("for command in {before} SAVE; do kubectl exec -n $NAMESPACE $REDIS_POD -- $REDIS_CLI $command; done"),
+        "kubectl cp $NAMESPACE/$REDIS_POD:$DUMP ./a.rdb\n\"\"\"",
+        "Then a new Redis that loads \"a.rdb\" has every acknowledged write",
+    ];
+    let result = scenario(&redis("args: [--port, '7000', --requirepass, 'two words', --dbfilename, b.rdb]", ""), &steps);
+    assert!(result["outcome"] == outcome && result["steps"].to_string().contains("a new Redis"), "{result:#}");
+}

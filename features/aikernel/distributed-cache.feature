@@ -1,5 +1,6 @@
 Feature: Redis as the distributed cache of AIKernel
   What the document "Redis Configuration - Distributed Cache" promises: three Redis, of which one may be lost, and Sentinels that put another master in its place.
+  The tag `if:reference` holds our own manifests to more than the document asks; `if:runbook:ID` needs that block in the README.
 
   @HA-1
   Rule: Redis 7.2 or later, one master and two replicas
@@ -132,7 +133,19 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: The old master returns as a replica and catches up
     Section "Architecture".
 
-    @demo
+    @unless:reference
+    Scenario: it restarts after it was replaced
+      A master that is only killed may be back before the Sentinels miss it.
+
+      Given Redis runs from the manifests
+      And clients keep writing to the cache
+      When the master is frozen
+      Then another Redis is master within the time that the Sentinels' settings give
+      And every Sentinel names the new master
+      When the old master's container is killed
+      Then the old master comes back as a replica and has what clients wrote
+
+    @demo @if:reference
     Scenario: its container is started again
       Given Redis runs from the manifests
       And clients keep writing to the cache
@@ -154,6 +167,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then one Redis is master and 2 follow it
       And nothing is lost that the new master acknowledged
 
+    @if:reference
     Scenario: it leaves the Service
       Given Redis runs from the manifests
       When the master is cut off from every other Redis and Sentinel
@@ -164,6 +178,19 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Never are two masters writable for longer than that bound
     Section "Architecture".
 
+    @unless:reference
+    Scenario: the master is cut off for longer than the default lag
+      The document gives no bound. By default Redis allows a lag of 10 seconds, and it needs up to 2 more to notice.
+
+      Given Redis runs from the manifests
+      When the master is cut off from every other Redis and Sentinel
+      Then another Redis is master within the time that the Sentinels' settings give
+      When that lasts for 14 seconds more
+      And every link is open again
+      Then one Redis is master and 2 follow it
+      And never were two masters writable for longer than 12 seconds
+
+    @if:reference
     Scenario: the master is cut off while clients still reach it
       Given Redis runs from the manifests
       When the master is cut off from every other Redis and Sentinel
@@ -182,7 +209,12 @@ Feature: Redis as the distributed cache of AIKernel
       Given Redis runs from the manifests
       Then no two Redis run on the same node
 
-    @disruptive
+    @unless:reference
+    Scenario: that is not left to chance
+      Given the manifests
+      Then the manifests ask to spread the Redis pods
+
+    @disruptive @if:reference
     Scenario: too few nodes are left
       When only 2 nodes take pods
       And the manifests are applied
@@ -200,7 +232,14 @@ Feature: Redis as the distributed cache of AIKernel
       Then no other Redis may be evicted while it is away
       And one Redis is master and 2 follow it
 
-    @long @disruptive
+    @long @disruptive @unless:reference
+    Scenario: all nodes are drained, and the data stays
+      Given Redis runs from the manifests
+      And clients have written to the cache
+      When the nodes that run Redis are drained, one after the other
+      Then every acknowledged write is still there
+
+    @long @disruptive @if:reference
     Scenario: all nodes are drained, as for an upgrade
       Given Redis runs from the manifests
       And clients keep writing to the cache
@@ -211,6 +250,15 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Each pod has 10Gi of its own on fast-ssd, also after a restart
     Sections "Architecture", "Prerequisites".
 
+    @unless:reference
+    Scenario: a pod is deleted, on fast-ssd or the class that replaces it
+      Given Redis runs from the manifests
+      Then each Redis has a claim of its own for "10Gi"
+      When the Redis pod is deleted
+      Then one Redis is master and 2 follow it
+      And each Redis has the claim that it had
+
+    @if:reference
     Scenario: a pod is deleted
       Given Redis runs from the manifests
       Then each Redis has a claim of its own for "10Gi" in the class "fast-ssd"
@@ -222,7 +270,13 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Snapshots and append-only file keep what the document says, and lose what it says
     Section "Persistence Trade-offs". What the power takes beside the processes is not tried: each process ends, its disk stays.
 
-    @shared
+    @shared @unless:reference
+    Scenario: snapshots and the append-only file are on
+      Given Redis runs from the manifests
+      Then Redis takes a snapshot after 60 seconds if 10000 keys changed
+      And Redis answers CONFIG GET "appendonly" with "yes"
+
+    @shared @if:reference
     Scenario Outline: <setting> is "<value>"
       Given Redis runs from the manifests
       Then Redis answers CONFIG GET "<setting>" with "<value>"
@@ -257,12 +311,24 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Every Redis wants the password, from a file with a restricted mode
     Sections "Update Secret", "Authentication". Kubernetes adds the group of the pod to the file's mode: 0440 where the manifest says 0400.
 
-    @shared
+    @shared @unless:reference
+    Scenario: it is required, and mounted from a Secret
+      Given Redis runs from the manifests
+      Then every Redis refuses clients without the password
+      And the password's Secret is mounted with a restricted mode
+
+    @unless:reference
+    Scenario: it is generated as the document says
+      Given Redis runs with a base64 password
+      Then one Redis is master and 2 follow it
+
+    @shared @if:reference
     Scenario: without it nobody gets anything
       Given Redis runs from the manifests
       Then every Redis refuses clients without the password
       And the password lies in a file that others cannot read
 
+    @if:reference
     Scenario: it may be anything
       Given Redis runs with a password full of special characters
       Then one Redis is master and 2 follow it
@@ -271,6 +337,14 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Only catalog-api and Prometheus come in, only Redis and DNS go out, and failover works under it
     Section "Network Policies". Literally refuted: Redis itself must come in too, or nothing is replicated. Every other scenario runs under the policy.
 
+    @unless:reference
+    Scenario: catalog-api, Prometheus and other pods connect
+      Given Redis runs from the manifests
+      Then one Redis is master and 2 follow it
+      And only "catalog-api" and Prometheus reach the Redis pods
+      And no Redis pod reaches one of "aikernel" with the label "app: unrelated"
+
+    @if:reference
     Scenario: somebody connects
       Given Redis runs from the manifests
       Then one Redis is master and 2 follow it
@@ -290,7 +364,7 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: TLS can be turned on
     Section "TLS/SSL". Its Secret holds no authority's certificate, by which each Redis knows whom it follows.
 
-    @long
+    @long @if:reference
     Scenario: with the document's Secret alone it does not start
       Given a certificate for Redis lies in "path/to/cert.pem", and its key in "path/to/key.pem"
       When the document's commands are carried out
@@ -304,7 +378,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then Redis does not start, and says "tls-ca-cert-file or tls-ca-cert-dir must be specified"
       And this refutes the document: "a certificate and a key are not enough for TLS; Redis also needs a CA certificate"
 
-    @long
+    @long @if:runbook:tls
     Scenario: the runbook's way keeps the data
       Given Redis runs from the manifests
       And clients have written to the cache
@@ -313,14 +387,14 @@ Feature: Redis as the distributed cache of AIKernel
       Then master and replicas have every acknowledged write
 
     Scenario: nobody gets in without it
-      Given the runbook's "tls-certificates" was carried out
+      Given Redis has a certificate
       And Redis runs from the variant "tls"
       Then one Redis is master and 2 follow it
       And no Redis and no Sentinel answers without TLS
       And each exporter says that its Redis is up
 
     Scenario: the master dies
-      Given the runbook's "tls-certificates" was carried out
+      Given Redis has a certificate
       And Redis runs from the variant "tls"
       And clients keep writing to the cache
       When the master's container is killed
@@ -336,6 +410,23 @@ Feature: Redis as the distributed cache of AIKernel
       Given the manifests
       Then an odd number of Sentinels watches the master
 
+    @unless:reference
+    Scenario: the document's command adds two replicas
+      Given a cluster with 5 nodes
+      And Redis runs from the manifests
+      When the document's procedure is carried out
+        """
+        kubectl scale $WORKLOAD --replicas=5 -n $NAMESPACE
+        """
+      Then one Redis is master and 4 follow it
+
+    @unless:reference
+    Scenario: five pods start together
+      Given a cluster with 5 nodes
+      And Redis runs from the variant "five"
+      Then one Redis is master and 4 follow it
+
+    @if:reference
     Scenario: more pods alone are no majority
       Two of five are enough for the budget, as they were of three.
 
@@ -348,6 +439,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then one Redis is master and 4 follow it
       And the budget keeps 2 of 5 available
 
+    @if:reference
     Scenario: five from the start
       Given a cluster with 5 nodes
       And Redis runs from the variant "five"
@@ -355,7 +447,7 @@ Feature: Redis as the distributed cache of AIKernel
       And their quorum is a majority of the Sentinels
       And the budget keeps 3 of 5 available
 
-    @long
+    @long @if:runbook:scale-to-five @if:runbook:scale-to-three
     Scenario: the runbook's way to five, and back
       Given a cluster with 5 nodes
       And Redis runs from the manifests
@@ -374,6 +466,30 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: A backup by BGSAVE and copy can be brought back
     Sections "Backup", "Restore". BGSAVE only begins a snapshot: the document's copy may come too soon.
 
+    @unless:runbook:restore
+    Scenario: the document's backup is complete, and its restore is tried
+      Given Redis runs from the manifests
+      And clients have written to the cache
+      When the document's procedure is carried out
+        """
+        kubectl exec -n $NAMESPACE $REDIS_POD -c $REDIS_CONTAINER -- $REDIS_CLI BGSAVE
+        """
+      And the snapshot is there
+      And the document's procedure is carried out
+        """
+        kubectl cp $NAMESPACE/$REDIS_POD:$DUMP ./backup/dump.rdb -c $REDIS_CONTAINER
+        """
+      Then a new Redis that loads "backup/dump.rdb" has every acknowledged write
+      When everything is deleted by FLUSHALL
+      And the document's procedure is carried out
+        """
+        kubectl cp ./backup/dump.rdb $NAMESPACE/$REDIS_POD:$DUMP -c $REDIS_CONTAINER
+        kubectl delete pod $REDIS_POD -n $NAMESPACE
+        """
+      Then one Redis is master and 2 follow it
+      And the restore brings back every acknowledged write, or Redis ignores the file
+
+    @if:reference
     Scenario: a copy laid into the data directory is not read
       Redis writes its empty memory over it as it ends, and takes over what the others have when it starts.
 
@@ -399,6 +515,7 @@ Feature: Redis as the distributed cache of AIKernel
       And every acknowledged write is lost
       And this refutes the document: "copying dump.rdb into the pod and deleting the pod restores nothing"
 
+    @if:runbook:restore
     Scenario: the runbook's backup and restore bring everything back
       Given Redis runs from the manifests
       And clients have written to the cache
@@ -415,14 +532,15 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: the document's command costs what the old master still acknowledges
       Given Redis runs from the manifests
       And clients keep writing to the cache
-      When the document's commands are carried out
+      When the document's procedure is carried out
         """
-        kubectl exec -n aikernel redis-0 -c sentinel -- \
-          redis-cli -p 26379 sentinel failover mymaster
+        kubectl exec -n $NAMESPACE $SENTINEL_POD -c $SENTINEL_CONTAINER -- \
+          $SENTINEL_CLI sentinel failover $SENTINEL_MASTER
         """
       Then another Redis is master within the time that the Sentinels' settings give
       And nothing is lost that the new master acknowledged
 
+    @if:runbook:failover
     Scenario: the runbook's way loses nothing
       Given Redis runs from the manifests
       And clients keep writing to the cache
@@ -438,10 +556,11 @@ Feature: Redis as the distributed cache of AIKernel
       Given Redis runs from the variant "single"
       And clients keep writing to the cache
       When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
+      Then Redis serves again within the time that its manifests give
       And clients were without Redis until the new pod was ready
       And every acknowledged write is still there
 
+    @if:reference
     Scenario: whoever chooses it is told
       Given the manifests
       Then the table in "README.md" reads
@@ -452,6 +571,7 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: The tuning snippets do what they say
     Section "Performance Tuning".
 
+    @if:reference
     Scenario: pasted as they are, they keep Redis from starting
       Behind a setting a comment is taken for more values.
 
@@ -463,11 +583,17 @@ Feature: Redis as the distributed cache of AIKernel
       Then Redis does not start, and names the line "maxmemory 4gb  # For larger datasets"
       And this refutes the document: "Redis does not start with the tuning snippets, because a comment may not follow a setting"
 
-    @shared
+    @shared @unless:reference
+    Scenario: Redis evicts keys before its container is full
+      Given Redis runs from the manifests
+      Then maxmemory is below the memory limit of its container
+
+    @shared @if:reference
     Scenario: there is room for more than the data
       Given Redis runs from the manifests
       Then its container may have 300 percent of maxmemory
 
+    @if:reference
     Scenario: a larger data set alone outgrows its container
       Given Redis runs with these settings
         """
@@ -494,7 +620,10 @@ Feature: Redis as the distributed cache of AIKernel
         | allkeys-lfu |
 
     Scenario: the append-only file does not grow for ever
-      Given Redis runs from the manifests
+      Given Redis runs with these settings
+        """
+        auto-aof-rewrite-min-size 64mb
+        """
       When the same keys are overwritten again and again
       Then the append-only file is rewritten without what is gone
 

@@ -30,8 +30,13 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
       Examples:
         | trouble                                   | minutes |
         | a Redis that does not answer its exporter | 5       |
-        | a pod that answers no scrape              | 5       |
         | a replica without its master              | 2       |
+
+      # The document measures availability by redis_up alone.
+      @if:reference
+      Examples:
+        | trouble                      | minutes |
+        | a pod that answers no scrape | 5       |
 
     Scenario Outline: <alarming> <measure>
       Given the manifests

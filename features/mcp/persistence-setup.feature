@@ -281,6 +281,18 @@ Feature: Redis persistence for the MCP servers
         | deleted |
         | killed  |
 
+    @unless:runbook:restore
+    Scenario: the document's backup is complete
+      Given Redis runs from the manifests
+      And clients have written tenants to databases 0, 1 and 2
+      When the document's procedure is carried out
+        """
+        kubectl exec -n $NAMESPACE $REDIS_POD -c $REDIS_CONTAINER -- $REDIS_CLI --rdb /tmp/dump.rdb
+        kubectl cp $NAMESPACE/$REDIS_POD:/tmp/dump.rdb ./redis-backup.rdb -c $REDIS_CONTAINER
+        """
+      Then a new Redis that loads "redis-backup.rdb" has every acknowledged write
+
+    @if:runbook:restore
     Scenario: the runbook's backup and restore bring everything back
       Given Redis runs from the manifests
       And clients have written tenants to databases 0, 1 and 2

@@ -169,6 +169,13 @@ Feature: Where MCP servers keep their tenants
       Given Redis runs from the variant "password"
       Then every Redis refuses clients without the password
 
+    @unless:runbook:tls-certificates
+    Scenario: with TLS for Redis itself
+      Given Redis has a certificate
+      And Redis runs from the variant "tls"
+      Then no Redis and no Sentinel answers without TLS
+
+    @if:runbook:tls-certificates
     Scenario: with TLS
       Given the runbook's "tls-certificates" was carried out
       And Redis runs from the variant "tls"
@@ -176,6 +183,12 @@ Feature: Where MCP servers keep their tenants
       When the tenant "acme" is registered at the "pdf-generator" server
       Then database 2 holds the tenant "acme" of the "pdf-generator" server under "mcp:pdf-generator:tenant:acme", with everything that it was given
 
+    @unless:reference
+    Scenario: with a network policy for the servers
+      Given Redis runs from the variant "restricted"
+      Then only the workloads that use Redis reach it
+
+    @if:reference
     Scenario: in a restricted network
       Given Redis runs from the variant "restricted"
       Then new connections reach each Redis pod as listed

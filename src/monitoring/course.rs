@@ -149,8 +149,18 @@ impl Course {
         self.series.iter().filter(|(_, before, after)| *after != Some(*before)).map(|(series, ..)| series)
     }
 
+    /// The same course for a client that reports its hit rate in percent.
+    pub(crate) fn with_hit_rate_in_percent(mut self) -> Self {
+        for (_, before, after) in self.series.iter_mut().filter(|(series, ..)| series.name() == OF_THE_CLIENT[0]) {
+            for Is(value) | Grows(value) in std::iter::once(before).chain(after) {
+                *value *= 100.0;
+            }
+        }
+        self
+    }
+
     /// Every series.
-    pub(super) fn series(&self) -> impl Iterator<Item = &Sample> {
+    pub(crate) fn series(&self) -> impl Iterator<Item = &Sample> {
         self.series.iter().map(|(series, ..)| series)
     }
 
@@ -223,6 +233,7 @@ impl State {
         const COMMANDS: f64 = 1000.0;
         let get = ("cmd", "get");
         add("redis_memory_max_bytes", &[], Is(MAXMEMORY));
+        add("redis_config_maxmemory", &[], Is(MAXMEMORY));
         add("redis_memory_used_bytes", &[], Is(MAXMEMORY * self.memory));
         add("redis_commands_processed_total", &[], Grows(COMMANDS));
         add("redis_commands_total", &[get], Grows(COMMANDS));

@@ -1,11 +1,20 @@
-//! Grafana's dashboards among the files of ConfigMaps.
+//! Grafana's dashboards in ConfigMaps, and in the file that the document names.
 
-use super::Selector;
+use super::{Selector, promql::Asks};
 use crate::manifest::{ManifestSet, Place, json::list, pointer};
 use serde_json::Value;
+use std::path::{Path, PathBuf};
+
+/// Where the document puts the dashboard, from the root of the repository.
+const FILE: &str = "infrastructure/grafana/redis-cache-dashboard.json";
+/// How far below that root it puts the manifests.
+const DEPTH: usize = 3;
 
 /// Grafana's own variables for a span of time.
 const SPANS: [&str; 3] = ["__rate_interval", "__interval", "__range"];
+
+/// Replaces a variable that has no value yet.
+const UNSET: &str = "any_value";
 
 /// A dashboard.
 #[derive(Clone, Debug)]
@@ -35,13 +44,24 @@ impl Dashboard {
         for map in set.of_kind("ConfigMap") {
             for (name, text) in map.json["data"].as_object().into_iter().flatten() {
                 let Some(Ok(json)) = text.as_str().map(serde_json::from_str::<Value>) else { continue };
-                if json["panels"].is_array() {
-                    let uid = json["uid"].as_str().unwrap_or_default().to_owned();
-                    all.push(Self { uid, panels: panels(&json), place: map.place_of(&pointer::join("/data", name)) });
-                }
+                all.extend(Self::of(&json, map.place_of(&pointer::join("/data", name))));
             }
         }
         all
+    }
+
+    /// The dashboard in this JSON, which may be wrapped as for Grafana's HTTP API.
+    pub(crate) fn of(json: &Value, place: Place) -> Option<Self> {
+        let json = json.get("dashboard").unwrap_or(json);
+        json["panels"].is_array().then(|| Self { uid: json["uid"].as_str().unwrap_or_default().to_owned(), panels: panels(json), place })
+    }
+
+    /// The document's dashboard file nearest to these manifests. The search does not leave their repository.
+    pub(crate) fn file_near(manifests: &Path) -> Option<PathBuf> {
+        let absolute = manifests.canonicalize().ok()?;
+        let levels = absolute.ancestors().position(|folder| folder.join(".git").exists()).unwrap_or(DEPTH);
+        let tails = |folder: &Path| [0, 1, 2].map(|skipped| folder.join(Path::new(FILE).iter().skip(skipped).collect::<PathBuf>()));
+        absolute.ancestors().take(levels + 1).flat_map(tails).find(|file| file.is_file())
     }
 
     /// What its panels ask for, each with the panel's title.
@@ -53,15 +73,25 @@ impl Dashboard {
         let mut all = Vec::new();
         for (title, query) in queries {
             let selectors = Selector::of(query).map_err(|words| format!("{title}: {words}"))?;
-            all.extend(selectors.into_iter().map(|selector| (title, selector)));
+            all.extend(selectors.into_iter().map(|selector| (title, without_variables(selector))));
         }
         Ok(all)
     }
 }
 
+/// Drops the matchers whose value Grafana fills in from a query.
+fn without_variables(mut selector: Selector) -> Selector {
+    selector.matchers.retain(|matcher| match &matcher.asks {
+        Asks::Equal(value) => !value.contains(UNSET),
+        Asks::Like(pattern) => !pattern.as_str().contains(UNSET),
+        Asks::Unequal(_) | Asks::Unlike(_) => true,
+    });
+    selector
+}
+
 fn panels(dashboard: &Value) -> Vec<Panel> {
     let own = list(dashboard, "/templating/list").iter();
-    let own = own.filter_map(|variable| Some((variable["name"].as_str()?, variable["current"]["value"].as_str()?)));
+    let own = own.filter_map(|variable| Some((variable["name"].as_str()?, first_value(variable))));
     let own = own.map(|(name, value)| (name, if value == "$__all" { ".*" } else { value }));
     let mut variables: Vec<(&str, &str)> = own.chain(SPANS.map(|span| (span, "5m"))).collect();
     // `$name` begins `$namespace`.
@@ -74,6 +104,12 @@ fn panels(dashboard: &Value) -> Vec<Panel> {
     })
     .filter(|panel| !panel.queries.is_empty())
     .collect()
+}
+
+/// The value that a variable has when the dashboard opens.
+fn first_value(variable: &Value) -> &str {
+    let value = &variable["current"]["value"];
+    value.as_str().or(value[0].as_str()).filter(|value| !value.is_empty()).unwrap_or(UNSET)
 }
 
 /// The query with values in the place of `$name` and `${name}`.
@@ -109,5 +145,27 @@ mod tests {
         let names: Vec<_> =
             dashboard.selectors().expect("queries").into_iter().map(|(title, selector)| format!("{title} {}", selector.name())).collect();
         assert_eq!(names, ["Up redis_up", "Commands redis_commands_total"]);
+    }
+
+    #[test]
+    fn the_file_is_found_in_a_neighbouring_folder_but_not_outside_the_repository() {
+        let root = tempfile::tempdir().expect("a folder");
+        let (manifests, file) = (root.path().join("infrastructure/kubernetes/redis"), root.path().join(FILE));
+        for folder in [&manifests, file.parent().expect("a folder")] {
+            std::fs::create_dir_all(folder).expect("created");
+        }
+        std::fs::write(&file, "{}").expect("written");
+        assert_eq!(Dashboard::file_near(&manifests), Some(file.canonicalize().expect("it exists")));
+        std::fs::create_dir(root.path().join("infrastructure/kubernetes/.git")).expect("created");
+        assert_eq!(Dashboard::file_near(&manifests), None);
+    }
+
+    #[test]
+    fn a_variable_without_a_value_matches_any_series() {
+        let panel = json!({ "targets": [{ "expr": "redis_up{pod=~\"${pod}\",job=\"a\"}" }] });
+        let json = json!({ "dashboard": { "templating": { "list": [{ "name": "pod" }] }, "panels": [panel] } });
+        let (_, selector) = Dashboard::of(&json, Place::default()).expect("a dashboard").selectors().expect("queries").remove(0);
+        let finds = |job| selector.finds(&crate::monitoring::Sample::made("redis_up", &[("pod", "redis-0"), ("job", job)]));
+        assert!(finds("a") && !finds("b"));
     }
 }

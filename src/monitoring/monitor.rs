@@ -3,16 +3,28 @@
 use super::Labels;
 use crate::manifest::{
     ManifestSet, Object, Place,
-    json::{labels, list},
+    json::{labels, list, text},
     roles::{Exporter, ServicePort},
     selector,
 };
+use serde_json::Value;
 
 /// The Service's port by which a ServiceMonitor leads Prometheus to the exporter.
 ///
 /// # Errors
 /// Why none does, and where that stands.
 pub fn monitored<'role>(set: &ManifestSet, exporter: &'role Exporter) -> Result<&'role ServicePort, (Place, String)> {
+    scrape(set, exporter).map(|(port, ..)| port)
+}
+
+/// The same, with the ServiceMonitor and its endpoint.
+fn scrape<'set, 'role>(
+    set: &'set ManifestSet,
+    exporter: &'role Exporter,
+) -> Result<(&'role ServicePort, &'set Object, &'set Value), (Place, String)> {
+    let container =
+        set.get(&exporter.id.workload).map_or(&[][..], |workload| list(&workload.json, &format!("{}/ports", exporter.id.pointer)));
+    let is_target = |port: &Value| *port == exporter.port || container.iter().any(|own| own.get("name") == Some(port));
     let mut missed = None;
     for monitor in set.of_kind("ServiceMonitor") {
         let selected = exporter.services.iter().filter(|port| set.get(&port.key).is_some_and(|service| selects(monitor, service)));
@@ -20,8 +32,10 @@ pub fn monitored<'role>(set: &ManifestSet, exporter: &'role Exporter) -> Result<
             let name = name(set, port);
             let endpoints: Vec<&str> =
                 list(&monitor.json, "/spec/endpoints").iter().filter_map(|endpoint| endpoint["port"].as_str()).collect();
-            if endpoints.contains(&name) {
-                return Ok(port);
+            let leads_there =
+                |endpoint: &&Value| endpoint.get("port").map_or_else(|| is_target(&endpoint["targetPort"]), |port| port == name);
+            if let Some(endpoint) = list(&monitor.json, "/spec/endpoints").iter().find(leads_there) {
+                return Ok((port, monitor, endpoint));
             }
             let words = format!("{} asks for port {}, and {} calls it {name:?}", monitor.key(), endpoints.join(", "), port.key);
             missed = Some((monitor.place_of("/spec/endpoints/0/port"), words));
@@ -61,7 +75,26 @@ pub fn target(set: &ManifestSet, exporter: &Exporter, pod: &str) -> Labels {
         // The address is known on a cluster alone; one for each pod is all that queries need.
         ("instance", pod),
     ];
-    labels.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    let configured = configured_labels(set, exporter).into_iter();
+    labels
+        .into_iter()
+        .chain(configured)
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// The labels that the ServiceMonitor sets by `jobLabel`, `targetLabels` and relabelings to a constant.
+fn configured_labels<'set>(set: &'set ManifestSet, exporter: &Exporter) -> Vec<(&'set str, &'set str)> {
+    let Ok((port, monitor, endpoint)) = scrape(set, exporter) else { return Vec::new() };
+    let of_service = |name: &str| labels(&set.get(&port.key)?.json).get(name)?.as_str();
+    let job = of_service(text(&monitor.json, "/spec/jobLabel")).map(|value| ("job", value));
+    let copied = list(&monitor.json, "/spec/targetLabels").iter().filter_map(|name| Some((name.as_str()?, of_service(name.as_str()?)?)));
+    let constant = list(endpoint, "/relabelings").iter().filter(|rule| rule["sourceLabels"].is_null());
+    job.into_iter()
+        .chain(copied)
+        .chain(constant.filter_map(|rule| rule["targetLabel"].as_str().zip(rule["replacement"].as_str())))
+        .collect()
 }
 
 #[cfg(test)]
@@ -105,5 +138,12 @@ spec: { selector: { matchLabels: { app: redis } }, endpoints: [{ port: metrics }
     fn a_monitor_that_leads_elsewhere_is_told(#[case] from: &str, #[case] to: &str, #[case] expected: &str) {
         let words = way(&SET.replace(from, to)).expect_err("it leads elsewhere");
         assert!(words.contains(expected), "{words}");
+    }
+
+    #[rstest::rstest]
+    #[case("jobLabel: app, endpoints: [{ port: metrics }]", "redis")]
+    #[case("endpoints: [{ targetPort: 9121, relabelings: [{ targetLabel: job, replacement: cache }] }]", "cache")]
+    fn a_monitor_may_name_the_job(#[case] spec: &str, #[case] job: &str) {
+        assert_eq!(way(&SET.replace("endpoints: [{ port: metrics }]", spec)).expect("it leads there")["job"], job);
     }
 }

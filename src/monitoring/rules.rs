@@ -43,6 +43,13 @@ impl Rule {
         Ok(rules)
     }
 
+    /// Whether it takes the client's hit rate for a percentage. The document gives no unit.
+    pub(crate) fn expects_percent(&self) -> bool {
+        let Some((left, right)) = self.json["expr"].as_str().and_then(|query| query.split_once('<')) else { return false };
+        let bound = right.split(['=', ' ', ')', '\n']).find(|word| !word.is_empty()).and_then(|word| word.parse::<f64>().ok());
+        left.contains(super::OF_THE_CLIENT[0]) && !left.contains("100") && !right.contains('/') && bound.is_some_and(|bound| bound > 1.0)
+    }
+
     /// Whether its query asks for this series.
     #[must_use]
     pub fn reads(&self, sample: &Sample) -> bool {
@@ -113,5 +120,16 @@ data:
         let set = ManifestSet::parse(&SET.replace("clients > 5000", "clients >"), "a.yaml").expect("manifests");
         let (place, _) = Rule::all(&set).expect_err("no query");
         assert_eq!(place.line, 10);
+    }
+
+    #[rstest::rstest]
+    #[case("avg(aikernel_cache_hit_rate) < 70", true)]
+    #[case("aikernel_cache_hit_rate < 0.7", false)]
+    #[case("aikernel_cache_hit_rate * 100 < 70", false)]
+    #[case("redis_connected_slaves < 2", false)]
+    fn the_threshold_shows_the_unit_of_the_hit_rate(#[case] query: &str, #[case] percent: bool) {
+        let mut set = ManifestSet::default();
+        set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": [{ "alert": "A", "expr": query }] }] } }));
+        assert_eq!(Rule::all(&set).expect("rules")[0].expects_percent(), percent);
     }
 }

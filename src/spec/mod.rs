@@ -1,5 +1,6 @@
 //! Reads features into documents, guarantees and scenarios, and checks their form; it runs nothing.
 
+mod conditions;
 mod system;
 mod tags;
 

@@ -1,6 +1,6 @@
 //! Which systems there are: a name, its features and its reference manifests.
 
-use super::{Document, SpecError};
+use super::{Document, SpecError, conditions::Conditions};
 use std::path::{Path, PathBuf};
 
 /// Something that promises: a name with features and manifests.
@@ -45,7 +45,8 @@ impl System {
     pub fn find(name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
         if let Some((_, entry)) = BUILT_IN.iter().find(|(system, _)| *system == name) {
             let tree = manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf);
-            let documents = Document::read_all(&home.join("features").join(name))?;
+            let mut documents = Document::read_all(&home.join("features").join(name))?;
+            Conditions::of(&tree, &home.join("k8s").join(name))?.select(&mut documents);
             let named = tree.join(entry);
             // The document's own entry where the tree has it; another team's layout is taken as it is.
             let manifests = if *entry != "." && named.is_dir() { named } else { tree.clone() };

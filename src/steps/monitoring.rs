@@ -1,10 +1,10 @@
 //! Phrases about what Prometheus sees: exporters, alerts and dashboards.
 
 use crate::{
-    manifest::roles,
+    manifest::{Place, roles},
     monitoring::{
-        Course, Dashboard, Expected, Labels, Measure, OF_THE_CLIENT, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble,
-        monitored, target,
+        Course, Dashboard, Expected, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble, monitored,
+        target,
     },
     steps::{
         Failure, Step, World,
@@ -20,7 +20,7 @@ use std::{collections::BTreeSet, time::Duration};
 /// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets and what watches a cluster.
 const OF_OTHERS: [&str; 7] = ["up", "ALERTS", "scrape_", "kube_", "kubelet_", "container_", "node_"];
 
-const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard";
+const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no grafana/redis-cache-dashboard.json";
 
 impl From<PromtoolError> for Failure {
     fn from(error: PromtoolError) -> Self {
@@ -50,6 +50,19 @@ impl Stage {
         Ok((0..replicas).map(|ordinal| target(set.as_ref(), &exporters[0], &format!("{}-{ordinal}", object.name()))).collect())
     }
 
+    /// The dashboards in ConfigMaps, or else the one in the file that the document names.
+    fn dashboards(&self) -> Step<Vec<Dashboard>> {
+        let deployed = Dashboard::all(self.set()?.as_ref());
+        if !deployed.is_empty() {
+            return Ok(deployed);
+        }
+        let file = Dashboard::file_near(&self.case.subject.system.tree).ok_or_else(|| Failure::absent(NO_DASHBOARD))?;
+        let bytes = std::fs::read(&file).map_err(|error| Failure::broken(format!("cannot read {}: {error}", file.display())))?;
+        let invalid = |why: String| Failure::violated_at(Place::of_file(&file), format!("Grafana cannot import the dashboard: {why}"));
+        let json = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        Ok(vec![Dashboard::of(&json, Place::of_file(&file)).ok_or_else(|| invalid("it has no panels".into()))?])
+    }
+
     fn rules(&self) -> Step<Vec<Rule>> {
         let no_query = |(place, words)| Failure::violated_at(place, format!("no query that Prometheus understands: {words}"));
         let rules = Rule::all(self.set()?.as_ref()).map_err(no_query)?;
@@ -59,6 +72,7 @@ impl Stage {
     /// Lets Prometheus evaluate the alerts while something goes on; they must do what is expected.
     async fn alerts(&self, course: &Course, expected: Expected) -> Step {
         let rules = self.rules()?;
+        let course = &if rules.iter().any(Rule::expects_percent) { course.clone().with_hit_rate_in_percent() } else { course.clone() };
         let seen = match Promtool::find()?.test(&rules, course, expected).await? {
             Ok(()) => return Ok(()),
             Err(Otherwise::Refused(words)) => return Err(Failure::violated(format!("Prometheus would not load the rules: {words}"))),
@@ -77,7 +91,11 @@ impl Stage {
         let names: Vec<String> = alerts.iter().map(|alert| format!("{} at {}", alert.name, alert.place)).collect();
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let places = alerts.iter().map(|alert| alert.place.clone());
-        Err(Failure::violated(format!("{what}: {names} (promtool saw {seen})")).standing_at(places))
+        // An alert may watch the same thing through a metric that is not simulated.
+        let is_unknown = |name: &&str| name.starts_with("redis_") && course.series().all(|series| series.name() != *name);
+        let unknown = rules.iter().flat_map(|rule| &rule.selectors).map(Selector::name).find(is_unknown).filter(|_| alerts.is_empty());
+        let doubt = unknown.map(|name| format!("a rule reads {name}, which is not simulated"));
+        Err(Failure::violated(format!("{what}: {names} (promtool saw {seen})")).standing_at(places).unless(doubt))
     }
 }
 
@@ -170,10 +188,7 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
 /// Searches the exporters' output for each metric in the Grafana dashboards. Metrics of Kubernetes are not searched for.
 #[then("every series that the dashboard asks for is shown by an exporter, or is one of the cache's own client")]
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
-    let (mut asked, dashboards) = (Vec::new(), Dashboard::all(world.stage.set()?.as_ref()));
-    if dashboards.is_empty() {
-        return Err(Failure::absent(NO_DASHBOARD));
-    }
+    let (mut asked, dashboards) = (Vec::new(), world.stage.dashboards()?);
     for dashboard in dashboards {
         let selectors = dashboard.selectors().map_err(|words| Failure::violated_at(dashboard.place.clone(), words))?;
         asked.extend(selectors.into_iter().map(|(title, selector)| (format!("panel {title:?} at {}", dashboard.place), selector)));
@@ -186,7 +201,7 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Selector)]) -> Step 
     let shown: Vec<Sample> = world.scrapes().await?.into_iter().flatten().collect();
     let is_of_others = |name: &str| OF_OTHERS.iter().any(|other| name == *other || other.ends_with('_') && name.starts_with(other));
     let (elsewhere, here): (Vec<_>, Vec<_>) =
-        asked.iter().partition(|(_, selector)| OF_THE_CLIENT.contains(&selector.name()) || is_of_others(selector.name()));
+        asked.iter().partition(|(_, selector)| selector.name().starts_with("aikernel_") || is_of_others(selector.name()));
     if here.is_empty() {
         return Err(Failure::violated("nothing asks for any series of Redis"));
     }
@@ -201,16 +216,13 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Selector)]) -> Step 
     Ok(())
 }
 
-/// Finds the Grafana dashboard with this uid in a ConfigMap and checks the queries of its panels with `promtool`.
+/// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.
 #[then(expr = "the dashboard {string} is there, and Prometheus understands its queries")]
 async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
-    let all = Dashboard::all(world.stage.set()?.as_ref());
+    let all = world.stage.dashboards()?;
     let Some(dashboard) = all.iter().find(|dashboard| dashboard.uid == uid) else {
         let known: Vec<&str> = all.iter().map(|dashboard| dashboard.uid.as_str()).collect();
-        if known.is_empty() {
-            return Err(Failure::absent(NO_DASHBOARD));
-        }
-        return Err(Failure::violated(format!("no ConfigMap holds the dashboard {uid}; there are {}", known.join(", "))));
+        return Err(Failure::violated(format!("no dashboard has the uid {uid}; there are {}", known.join(", "))));
     };
     let queries = dashboard.panels.iter().flat_map(|panel| panel.queries.iter().map(|query| (panel.title.as_str(), query.as_str())));
     let queries: Vec<_> = queries.collect();

@@ -1,5 +1,7 @@
 //! Phrases that carry out a runbook's own words.
 
+mod procedure;
+
 use crate::{
     manifest::{ObjectKey, Place},
     mutants::Change,
@@ -25,7 +27,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
 #[given(expr = "the runbook's {string} was carried out")]
 #[when(expr = "the runbook's {string} is carried out")]
-async fn the_runbook_is_carried_out(world: &mut World, id: String) -> Step {
+pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> Step {
     if !world.stands() {
         world.stage.only_namespaces_are_there().await?;
     }
@@ -62,10 +64,7 @@ async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> 
 /// Runs the shell commands below the phrase. In them, `kubectl` works on the cluster of this scenario.
 #[when("the document's commands are carried out")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
-    let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
-    let line = u64::try_from(step.position.line).unwrap_or_default();
-    let place = Place { line: line + 1, column: 0, ..world.stage.case.scenario.place.clone() };
-    let block = Block { place, heading: String::new(), id: None, text, edits: Vec::new() };
+    let (block, line) = (world.quoted_block(step)?, step.position.line);
     let password = world.stage.password()?;
     let password = password.as_ref().map_or("", |password| password.expose());
     let folder = world.stage.evidence().folder().to_owned();
@@ -85,6 +84,14 @@ impl Stage {
 }
 
 impl World {
+    /// The commands below a step.
+    fn quoted_block(&self, step: &gherkin::Step) -> Step<Block> {
+        let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
+        let line = u64::try_from(step.position.line).unwrap_or_default();
+        let place = Place { line: line + 1, column: 0, ..self.stage.case.scenario.place.clone() };
+        Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
+    }
+
     /// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
     /// they do, and refuses `BGSAVE` meanwhile.
     async fn first_sync_is_over(&mut self) -> Step {
@@ -130,7 +137,7 @@ impl World {
                 self.stage.runs_from(&folder).await?;
             }
             // What follows is due from now on.
-            self.fault.began = Some(Instant::now());
+            self.fault.began = self.stage.applied().is_ok().then(Instant::now);
             return Ok(());
         }
         if let (Some(call), Ok(redis), Ok(applied)) = (output.calls.last(), self.stage.redis(), self.stage.applied())
@@ -209,7 +216,8 @@ async fn the_snapshot_is_there(world: &mut World) -> Step {
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> Step {
     let endpoint = world.stage.endpoint(0).await?;
-    let answer = world.command(&endpoint, &["FLUSHALL"]).await?;
+    let answer = world.command(&endpoint, &["FLUSHALL"]).await;
+    let answer = answer.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
     if answer == "OK" {
         return Ok(());
     }

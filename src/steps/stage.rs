@@ -33,6 +33,9 @@ pub(in crate::steps) struct Stage {
     findings: Findings,
     /// The pod that phrases about Redis speak of, where a set has several: a phrase about the master chose it.
     pub(in crate::steps) spoken_of: Option<String>,
+    /// The password that the Sentinels accept.
+    pub(in crate::steps) sentinel_password: Option<crate::traffic::Secret>,
+    pub(in crate::steps) derived: variants::confirm::Derived,
     places: Arc<Places>,
     target: Option<Arc<dyn Target>>,
     /// The same target, without the recording of its calls.
@@ -71,6 +74,8 @@ impl Stage {
             evidence,
             findings: Findings::default(),
             spoken_of: None,
+            sentinel_password: None,
+            derived: variants::confirm::Derived::default(),
             places,
             target: None,
             unrecorded: None,

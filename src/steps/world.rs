@@ -3,6 +3,7 @@
 pub(super) mod asking;
 pub(super) mod history;
 mod ready;
+mod sentinel_login;
 
 use crate::{
     case::{Case, Places},
@@ -58,7 +59,7 @@ impl World {
 
     /// The failure of a step, in the light of what stood in for parts of the manifests.
     pub(crate) fn explained(&self, failure: Failure) -> Failure {
-        failure.unless(self.stage.doubt.clone())
+        self.unless_derived(failure).unless(self.stage.doubt.clone())
     }
 
     /// What was noted.

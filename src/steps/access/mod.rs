@@ -2,5 +2,6 @@
 
 pub(super) mod admission;
 pub(super) mod passwords;
+mod peers;
 pub(super) mod tls;
 pub(super) mod visitors;

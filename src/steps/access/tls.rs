@@ -3,7 +3,12 @@
 use crate::{
     manifest::ManifestSet,
     runbook::Block,
-    steps::{Failure, Step, World, redis::settings::files, stage::Stage},
+    steps::{
+        Failure, Step, World,
+        redis::settings::files,
+        runbook::the_runbook_is_carried_out,
+        stage::{Stage, variants::access::TLS_SECRET},
+    },
     traffic::{Answer, Endpoint},
 };
 use cucumber::{given, then, when};
@@ -38,6 +43,31 @@ async fn a_certificate_lies_in(world: &mut World, certificate: String, key: Stri
     );
     let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text: make, edits: Vec::new() };
     world.carry_out("making a certificate", &block, &folder, &[]).await
+}
+
+/// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the Secret `redis-tls`.
+#[given("Redis has a certificate")]
+async fn redis_has_a_certificate(world: &mut World) -> Step {
+    match the_runbook_is_carried_out(world, "tls-certificates".into()).await {
+        Err(failure) if failure.cause().is_some_and(|cause| cause.absent) => {}
+        done => return done,
+    }
+    let (namespace, roles) = (world.stage.redis()?.workload.namespace, world.stage.roles()?);
+    let services: BTreeSet<&str> = roles.servers().flat_map(|server| &server.services).map(|service| service.key.name.as_str()).collect();
+    let hosts = services.iter().map(|service| format!("{service}.{namespace}.svc.cluster.local"));
+    let names: String = hosts.map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();
+    let text = format!(
+        "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
+         openssl req -config openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis \
+         -addext 'subjectAltName=DNS:localhost{names}' -keyout tls.key -out tls.crt\n\
+         cp tls.crt ca.crt\n\
+         kubectl create secret generic {TLS_SECRET} -n {namespace} --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
+    );
+    let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text, edits: Vec::new() };
+    let folder = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
+    world.stage.derived.certificate = true;
+    world.stage.note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
+    world.carry_out("generating a certificate", &block, folder.path(), &[]).await
 }
 
 /// The set without the lines that name an authority; `None` where there is none.

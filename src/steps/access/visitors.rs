@@ -21,6 +21,8 @@ use futures::future::try_join_all;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
+    fmt,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -39,18 +41,50 @@ struct Visitor {
     address: String,
 }
 
+/// A pod as network policies see it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Peer {
+    pub(super) namespace: String,
+    pub(super) labels: BTreeMap<String, String>,
+}
+
+impl Peer {
+    pub(super) fn new(namespace: &str, name: &str, value: &str) -> Self {
+        Self { namespace: namespace.into(), labels: [(name.into(), value.into())].into() }
+    }
+
+    /// From a label as features write it: `app: catalog-api`.
+    fn parse(namespace: &str, label: &str) -> Step<Self> {
+        let (name, value) = label.split_once(": ").ok_or_else(|| Failure::broken(format!("{label:?} is no label")))?;
+        Ok(Self::new(namespace, name, value))
+    }
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let labels: Vec<String> = self.labels.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+        write!(f, "a pod of {} with the label {}", self.namespace, labels.join(", "))
+    }
+}
+
+/// A connection to each Redis pod, and whether it must come through.
+pub(super) struct Connection {
+    pub(super) from: Peer,
+    pub(super) port: u16,
+    pub(super) allowed: bool,
+}
+
 impl Stage {
-    /// A pod of that namespace with this label (`app: catalog-api`); it also greets whoever comes.
-    async fn visitor(&mut self, namespace: &str, label: &str) -> Step<Visitor> {
-        let Some((name, value)) = label.split_once(": ") else { return Err(Failure::broken(format!("{label:?} is no label"))) };
-        let target = self.target().await?;
-        let pod = format!("visitor-{}", value.to_lowercase());
+    /// Starts such a pod. It also answers connections.
+    async fn visitor(&mut self, peer: &Peer) -> Step<Visitor> {
+        let (target, namespace) = (self.target().await?, peer.namespace.as_str());
+        let pod = format!("visitor-{:x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(peer));
         let container = ContainerRef { namespace: namespace.into(), pod: pod.clone(), container: "visitor".into() };
         let greeter = json!({
             "name": "visitor", "image": CLIENT_IMAGE, "args": [GREETER],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
         });
-        let pod = lone_pod(namespace, &pod, &json!({ name: value }), NOBODY, greeter);
+        let pod = lone_pod(namespace, &pod, &json!(peer.labels), NOBODY, greeter);
         let mut objects = self.namespaces_in_no_file(std::slice::from_ref(&pod)).await?;
         if !objects.is_empty() {
             // A policy may speak of the namespace, which on a cluster has another name from now on.
@@ -82,59 +116,68 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
     if header[..] != ["namespace", "label", "port", "comes through"] {
         return Err(Failure::broken(format!("the table has the columns {}", header.join(", "))));
     }
-    world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-    let (members, place) = (world.everybody().await?.every_redis().await?, world.stage.place_of_policy());
-    let workload = world.stage.redis()?.workload;
-    let mut unasked = None;
-    let mut asked = Vec::new();
-    for row in rows {
-        let [_, _, port, _] = &row[..] else { return Err(Failure::broken("a row has four cells")) };
+    let connection = |row: &Vec<String>| {
+        let [namespace, label, port, allowed] = &row[..] else { return Err(Failure::broken("a row has four cells")) };
         let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
-        // Where nothing listens, silence is nobody's policy.
-        match world.stage.left_out_at(&workload, port)? {
-            Some(without) => unasked = Some(without),
-            None => asked.push((row, port)),
-        }
-    }
-    // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
-    let (may, may_not): (Vec<_>, Vec<_>) = asked.into_iter().partition(|(row, _)| row[3] == "yes");
-    let mut visitors: BTreeMap<(String, String), Visitor> = BTreeMap::new();
-    for (row, _) in may_not.iter().chain(&may) {
-        if let Entry::Vacant(free) = visitors.entry((row[0].clone(), row[1].clone())) {
-            let visitor = world.stage.visitor(&row[0], &row[1]).await?;
-            free.insert(visitor);
-        }
-    }
-    for (row, port) in may.iter().chain(&may_not) {
-        let (namespace, label, wanted) = (&row[0], &row[1], &row[3]);
-        let visitor = &visitors[&(namespace.clone(), label.clone())];
-        let found = try_join_all(members.iter().map(|member| async move {
-            let mut found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
-            // Rules may learn of a new pod late; who is let in at last is let in.
-            let until = Instant::now() + LEARNED;
-            while wanted == "yes" && found.is_err() && Instant::now() < until {
-                found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
-            }
-            Ok::<_, Failure>(found)
-        }));
-        for (member, found) in members.iter().zip(found.await?) {
-            if found.is_ok() != (wanted == "yes") {
-                let (way, said) = match found {
-                    Ok(said) => ("reaches", said),
-                    Err(why) => ("does not reach", why),
-                };
-                let words = format!("a pod of {namespace} with the label {label} {way} port {port} of {} ({said})", member.name);
-                return Err(Failure::violated(words).pointing_to(place));
+        Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
+    };
+    world.try_connections(rows.iter().map(connection).collect::<Step<_>>()?).await
+}
+
+impl World {
+    pub(super) async fn try_connections(&mut self, connections: Vec<Connection>) -> Step {
+        self.stage.target().await?.capability(Capability::NetworkPolicies).await?;
+        let (members, place) = (self.everybody().await?.every_redis().await?, self.stage.place_of_policy());
+        let workload = self.stage.redis()?.workload;
+        let mut unasked = None;
+        let mut asked = Vec::new();
+        for connection in connections {
+            // Where nothing listens, silence is nobody's policy.
+            match self.stage.left_out_at(&workload, connection.port)? {
+                Some(without) => unasked = Some(without),
+                None => asked.push(connection),
             }
         }
+        // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
+        let (may, may_not): (Vec<_>, Vec<_>) = asked.into_iter().partition(|connection| connection.allowed);
+        let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
+        for Connection { from, .. } in may_not.iter().chain(&may) {
+            if let Entry::Vacant(free) = visitors.entry(from) {
+                let visitor = self.stage.visitor(from).await?;
+                free.insert(visitor);
+            }
+        }
+        for Connection { from, port, allowed } in may.iter().chain(&may_not) {
+            let visitor = &visitors[from];
+            let found = try_join_all(members.iter().map(|member| async move {
+                let mut found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
+                // Rules may learn of a new pod late; who is let in at last is let in.
+                let until = Instant::now() + LEARNED;
+                while *allowed && found.is_err() && Instant::now() < until {
+                    found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
+                }
+                Ok::<_, Failure>(found)
+            }));
+            for (member, found) in members.iter().zip(found.await?) {
+                if found.is_ok() != *allowed {
+                    let (way, said) = match found {
+                        Ok(said) => ("reaches", said),
+                        Err(why) => ("does not reach", why),
+                    };
+                    let words = format!("{from} {way} port {port} of {} ({said})", member.name);
+                    return Err(Failure::violated(words).pointing_to(place));
+                }
+            }
+        }
+        unasked.map_or(Ok(()), |without| Err(nothing_stands_for(&without, &without.container)))
     }
-    unasked.map_or(Ok(()), |without| Err(nothing_stands_for(&without, &without.container)))
 }
 
 /// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep Redis from connecting to it.
 #[then(expr = "no Redis pod reaches one of {string} with the label {string}")]
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
-    let visitor = world.stage.visitor(&namespace, &label).await?;
+    let peer = Peer::parse(&namespace, &label)?;
+    let visitor = world.stage.visitor(&peer).await?;
     let (target, group, place) = (world.stage.target().await?, world.group().await?, world.stage.place_of_policy());
     // Somebody must reach it, or silence would prove nothing.
     let client = world.client().await?;
@@ -148,7 +191,7 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
             return Err(Failure::broken(format!("{} reaches nobody at all: {why}", member.name)));
         }
         if let Canary::Heard(said) = ask(target.as_ref(), &member.container, &greeter).await? {
-            return Err(Failure::violated(format!("{} reaches {} ({said})", member.name, visitor.container.pod)).pointing_to(place));
+            return Err(Failure::violated(format!("{} reaches {peer} ({said})", member.name)).pointing_to(place));
         }
     }
     Ok(())

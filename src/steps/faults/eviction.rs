@@ -102,7 +102,7 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
         fault::uncordon_node(target.as_ref(), &node).await?;
     }
     world.redis_becomes_ready(None).await?;
-    world.all_agree().await.map(drop)
+    world.settled().await.map(drop)
 }
 
 impl Stage {

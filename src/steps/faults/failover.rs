@@ -113,6 +113,15 @@ async fn the_container_is_killed(world: &mut World) -> Step {
     world.kill_redis_container(Kill::Kill).await
 }
 
+/// Sends SIGKILL to the Redis that was master before the failover. The container restarts in the same pod.
+#[when("the old master's container is killed")]
+async fn the_old_container_is_killed(world: &mut World) -> Step {
+    world.stage.spoken_of = Some(world.fault.old_master()?);
+    world.kill_redis_container(Kill::Kill).await?;
+    world.stage.spoken_of = None;
+    Ok(())
+}
+
 /// Sends SIGTERM to the current master, and SIGKILL if it still runs after the grace period.
 #[when("the master's container is terminated")]
 async fn the_container_is_terminated(world: &mut World) -> Step {
@@ -207,6 +216,18 @@ async fn another_is_master(world: &mut World) -> Step {
     Ok(())
 }
 
+/// Waits until the failover is over for all Sentinels, not only for most.
+#[then("every Sentinel names the new master")]
+async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
+    let (group, old) = (world.group().await?, world.fault.old_master()?);
+    let poll = || async {
+        let seen = group.look().await?;
+        let is_over = successor(&seen, &old).is_some_and(|new| seen.votes(new) == seen.sentinels.len());
+        Ok(if is_over { Look::Ready(()) } else { Look::NotYet(seen.to_string()) })
+    };
+    Until::within(world.stage.failover_limit()?).every(Duration::from_millis(100)).met("every Sentinel to name the new master", poll).await
+}
+
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.
 #[then("clients write to it again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
@@ -266,9 +287,12 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 #[then("the old master comes back as a replica and has what clients wrote")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
     let ledger = world.data.ledger(world.stage.evidence()).await?;
-    let members = world.all_agree().await?;
+    let members = world.settled().await?;
     let old = world.fault.old_master()?;
     let seen = world.fault.observation(world.stage.evidence()).await?;
+    if seen.masters().iter().all(|master| *master == old) {
+        return Err(Failure::skipped(format!("{old} restarted before the Sentinels replaced it, so there is no old master")));
+    }
     if seen.again_master(&old).is_some() {
         let failure = Failure::violated(format!("{old} came back as a master before it followed the new one"));
         return Err(failure.pointing_to(world.stage.place_of_field("/command")));

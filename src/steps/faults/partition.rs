@@ -40,8 +40,8 @@ impl World {
 
     /// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
     pub(super) async fn alone_at_most(&mut self, master: &Endpoint) -> Step<Duration> {
-        let lag = self.command(master, &["CONFIG", "GET", "min-replicas-max-lag"]).await?;
-        let lag = lag[1].as_str().and_then(|lag| lag.parse().ok()).ok_or_else(|| Failure::broken(format!("its lag is {lag}")))?;
+        let lag = self.setting_at(master, "min-replicas-max-lag").await?.unwrap_or_else(|| "10".into());
+        let lag = lag.parse().map_err(|_| Failure::broken(format!("min-replicas-max-lag is {lag}")))?;
         Ok(Duration::from_secs(lag) + COUNTED + ELECTION)
     }
 

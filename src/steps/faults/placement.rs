@@ -3,7 +3,7 @@
 use crate::{
     fault,
     fault::key_of,
-    manifest::{ObjectKey, Quantity, json},
+    manifest::{ObjectKey, Quantity, json, selector},
     steps::{
         Failure, Step, World,
         stage::{
@@ -34,6 +34,22 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
     }
     world.stage.note(format!("{} Redis on as many nodes", nodes.len()));
     Ok(())
+}
+
+/// A required or preferred anti-affinity rule, or a topology spread constraint, must select the Redis pods themselves.
+#[then("the manifests ask to spread the Redis pods")]
+async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
+    let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
+    if object.at(&redis.template).is_some_and(is_spread) {
+        return Ok(());
+    }
+    Err(Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(world.stage.place_of_affinity()))
+}
+
+fn is_spread(pod: &Value) -> bool {
+    let rules = json::map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| json::list(rules, ""));
+    let mut terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(json::list(pod, "/spec/topologySpreadConstraints"));
+    terms.any(|term| selector::matches(&term["labelSelector"], json::labels(pod)))
 }
 
 /// Requires a target with at least this many nodes. On a smaller one the scenario counts as not proven.
@@ -93,6 +109,16 @@ async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
 /// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage class.
 #[then(expr = "each Redis has a claim of its own for {string} in the class {string}")]
 async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Step {
+    check_claims(world, &size, Some(&class)).await
+}
+
+/// Checks the size of each Redis pod's PersistentVolumeClaim, such as `10Gi`. Any storage class will do.
+#[then(expr = "each Redis has a claim of its own for {string}")]
+async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step {
+    check_claims(world, &size, None).await
+}
+
+async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
     let mut seen = BTreeSet::new();
     for pod in world.stage.redis_pods().await?.iter().filter(|pod| !is_ending(pod)) {
@@ -102,7 +128,7 @@ async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Ste
         };
         let live = world.stage.target().await?.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
         let asked = Quantity::of(&live["spec"]["resources"]["requests"]["storage"]).ok();
-        if asked != size.parse().ok() || live["spec"]["storageClassName"] != class.as_str() {
+        if asked != size.parse().ok() || class.is_some_and(|class| live["spec"]["storageClassName"] != class) {
             let spec = format!(
                 "{} in class {}",
                 json::text(&live, "/spec/resources/requests/storage"),
@@ -110,6 +136,7 @@ async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Ste
             );
             return Err(Failure::violated(format!("{} asks for {spec}", key.name)).pointing_to(place));
         }
+        world.stage.note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));
         if !seen.insert(identity(&live)) {
             return Err(Failure::violated(format!("{} is not of {name} alone", key.name)).pointing_to(place));
         }
@@ -154,5 +181,18 @@ impl Stage {
     fn place_of_affinity(&self) -> Option<crate::manifest::Place> {
         let (object, redis) = (self.redis_object().ok()?, self.redis().ok()?);
         Some(object.place_of(&format!("{}/spec/affinity/podAntiAffinity", redis.template)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preferred_rule_spreads_only_the_pods_that_it_selects() {
+        let rule = serde_json::json!({ "podAffinityTerm": { "labelSelector": { "matchLabels": { "app": "redis" } } } });
+        let affinity = serde_json::json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [rule] } });
+        let pod = |app| serde_json::json!({ "metadata": { "labels": { "app": app } }, "spec": { "affinity": affinity } });
+        assert!(is_spread(&pod("redis")) && !is_spread(&pod("cache")));
     }
 }

@@ -273,12 +273,13 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Applies the overlay with this name from the manifests' folder `overlays` and waits until Redis is ready.
+/// Applies the overlay with this name from the folder `overlays`, or derives it from the manifests, and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
     let set = world.stage.take_set(&variant).await?;
     world.stage.apply(&set.objects).await?;
-    world.redis_becomes_ready(None).await
+    world.redis_becomes_ready(None).await?;
+    world.confirm_variant().await
 }
 
 /// Applies the overlay with this name from the manifests' folder `overlays`, without waiting for Redis.

@@ -15,7 +15,7 @@ use crate::{
         },
     },
     target::{ContainerRef, Target},
-    traffic::{Answer, Client, Endpoint, Limits, Observable, Observing, Reply, Value as Told},
+    traffic::{Answer, Client, Endpoint, Limits, Observable, Observing, Reply, Secret, Value as Told},
 };
 use futures::future::{try_join, try_join_all};
 use serde_json::Value;
@@ -207,7 +207,7 @@ impl World {
         let (target, client) = (self.stage.target().await?, self.client().await?);
         let master =
             sentinels.iter().flat_map(|sentinel| &sentinel.monitors).next().map(|monitor| monitor.name.clone()).unwrap_or_default();
-        Ok(Group { target, client, redis, endpoint, sentinels, master })
+        Ok(Group { target, client, redis, endpoint, sentinels, sentinel_password: self.stage.sentinel_password.clone(), master })
     }
 }
 
@@ -218,6 +218,7 @@ pub(in crate::steps) struct Group {
     redis: Redis,
     endpoint: Endpoint,
     sentinels: Vec<roles::Sentinel>,
+    sentinel_password: Option<Secret>,
     /// What the Sentinels call their master; empty without them.
     master: String,
 }
@@ -247,7 +248,7 @@ impl Group {
     /// Every Sentinel that has an address and is not ending.
     pub(in crate::steps) async fn watchers(&self) -> Step<Vec<Member>> {
         let tls = self.endpoint.sentinels.as_ref().and_then(|sentinels| sentinels.tls.clone());
-        let (mut all, endpoint) = (Vec::new(), Endpoint { tls, ..Endpoint::default() });
+        let (mut all, endpoint) = (Vec::new(), Endpoint { tls, password: self.sentinel_password.clone(), ..Endpoint::default() });
         for sentinel in &self.sentinels {
             let workload = &sentinel.server.id.workload;
             let mut pods = self.target.list("Pod", Some(&workload.namespace)).await?;

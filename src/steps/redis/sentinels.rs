@@ -25,6 +25,12 @@ impl World {
         self.agree_within(self.stage.patience(), u64::eq).await
     }
 
+    /// Waits until the pods have started and agree on one master. The Sentinels may still remember members that are gone.
+    pub(in crate::steps) async fn settled(&mut self) -> Step<Members> {
+        let down_after = Duration::from_millis(self.stage.monitor()?.down_after);
+        self.agree_within(self.stage.start_limit()? + down_after + SEARCH, u64::ge).await
+    }
+
     /// Waits, before the first fault, until the members of a set with Sentinels know each other: a master that is lost earlier is replaced
     /// late or by nobody, and that tells nothing of the set.
     pub(in crate::steps) async fn have_met(&mut self) -> Step {
@@ -131,7 +137,7 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
         return Err(Failure::violated_at(place, format!("{asked} Redis are asked for")));
     }
-    let seen = world.all_agree().await?;
+    let seen = world.settled().await?;
     world.stage.note(seen.to_string());
     Ok(())
 }

@@ -1,9 +1,17 @@
 //! Phrases about settings that a document tells to put into Redis' own configuration.
 
 use crate::{
-    manifest::{ManifestSet, Quantity, json},
-    steps::{Failure, Step, World, redis::told_by, stage::Stage},
-    traffic::Load,
+    manifest::{ManifestSet, Quantity, json, roles},
+    steps::{
+        Failure, Step, World,
+        redis::told_by,
+        stage::{
+            Stage,
+            variants::edit::{Program, add_options},
+            workload::Redis,
+        },
+    },
+    traffic::{Answer, Endpoint, Load},
     wait::{Look, Until},
 };
 use cucumber::{gherkin, given, then, when};
@@ -22,13 +30,18 @@ pub(in crate::steps) fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mu
 }
 
 /// The set with each line of a text in the place of the one that sets the same, in whichever file of a ConfigMap that is.
+/// A setting that no file has becomes an option.
 fn pasted(set: &ManifestSet, text: &str) -> Step<ManifestSet> {
     let mut set = set.clone();
     for line in text.lines().filter(|line| !line.is_empty()) {
         let name = line.split(' ').next().unwrap_or_default();
-        let sets_it = |line: &str| line.split(' ').next() == Some(name);
+        let sets_it = |line: &str| line.split_whitespace().next() == Some(name);
         let file = files(&mut set).find(|file| file.as_str().is_some_and(|text| text.lines().any(sets_it)));
-        let file = file.ok_or_else(|| Failure::violated(format!("no file of the manifests sets {name}")))?;
+        let Some(file) = file else {
+            let (id, option) = (Redis::in_set(&set, None)?.role.server.id, format!("--{line}"));
+            add_options(&mut set, &id, Program::Redis, &option.split_whitespace().map(|word| word.trim_matches('"')).collect::<Vec<_>>())?;
+            continue;
+        };
         let lines = file.as_str().unwrap_or_default().lines().map(|old| if sets_it(old) { line } else { old });
         *file = lines.flat_map(|line| [line, "\n"]).collect::<String>().into();
     }
@@ -72,6 +85,46 @@ impl Stage {
     }
 }
 
+impl World {
+    /// A setting of this running Redis, or of its manifests if `CONFIG` is disabled; `None` if they leave the default.
+    pub(in crate::steps) async fn setting_at(&mut self, endpoint: &Endpoint, name: &str) -> Step<Option<String>> {
+        let reply = self.reply(endpoint, &["CONFIG", "GET", name]).await?;
+        let config = self.stage.redis()?.role.server.config;
+        match &reply.answer {
+            Answer::Value(value) => Ok(value.to_json()[1].as_str().map(Into::into)),
+            Answer::Refused(_) if config.unknown(name).is_none() => Ok(config.value(name).map(Into::into)),
+            Answer::Refused(_) | Answer::Unknown(_) => Err(Failure::broken(format!("CONFIG GET {name} is answered with {reply}"))),
+        }
+    }
+
+    /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
+    pub(in crate::steps) async fn confirm_settings(&mut self, settings: &[(&str, &str)]) -> Step {
+        self.have_met().await?;
+        let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
+        for member in self.everybody().await?.every_redis().await? {
+            for (name, wanted) in settings {
+                let found = self.setting_at(&member.endpoint, name).await?.unwrap_or_else(|| "the default".into());
+                if normal(&found) != normal(wanted) {
+                    return Err(Failure::skipped(format!(
+                        "setting {name} to {wanted:?} had no effect: {} runs with {found:?}",
+                        member.name
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for Redis and confirms the memory settings that the step quotes. Redis reports many others in another form.
+    async fn runs_with_settings(&mut self, step: &gherkin::Step) -> Step {
+        self.redis_becomes_ready(None).await?;
+        self.confirm_variant().await?;
+        let lines = step.docstring.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
+        let memory = lines.filter(|(name, _)| name.starts_with("maxmemory")).map(|(name, value)| (name, value.trim_matches([' ', '"'])));
+        self.confirm_settings(&memory.collect::<Vec<_>>()).await
+    }
+}
+
 /// Replaces lines of the Redis configuration by those below the phrase and applies the manifests, without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
@@ -82,14 +135,14 @@ async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) ->
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.stage.apply_with(".", step).await?;
-    world.redis_becomes_ready(None).await
+    world.runs_with_settings(step).await
 }
 
 /// Applies this overlay with the configuration lines below the phrase and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {
     world.stage.apply_with(&variant, step).await?;
-    world.redis_becomes_ready(None).await
+    world.runs_with_settings(step).await
 }
 
 /// Redis must reject this line of its configuration and stop.
@@ -113,6 +166,34 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
         same if same == percent => Ok(()),
         other => Err(Failure::violated(format!("it may have {other} percent")).pointing_to(place)),
     }
+}
+
+/// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is killed before it evicts keys.
+#[then("maxmemory is below the memory limit of its container")]
+async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
+    let (object, redis, endpoint) = (world.stage.redis_object()?, world.stage.redis()?, world.stage.endpoint(0).await?);
+    let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
+    let Some(limit) = object.at(&pointer).and_then(|limit| Quantity::of(limit).ok()).map(Quantity::units) else {
+        world.stage.note("the container has no memory limit");
+        return Ok(());
+    };
+    match world.setting_at(&endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes).unwrap_or(0) {
+        most if (1..limit).contains(&most) => Ok(()),
+        most => {
+            Err(Failure::violated_at(object.place_of(&pointer), format!("maxmemory is {most}, and the container's limit is {limit} bytes")))
+        }
+    }
+}
+
+/// One of the `save` rules of the running Redis must fire by then. It may have other rules too.
+#[then(expr = "Redis takes a snapshot after {int} seconds if {int} keys changed")]
+async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -> Step {
+    let save = world.setting("save").await?;
+    let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
+    if numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes) {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("save is {save:?}")).pointing_to(world.stage.place_of_setting(&["save"])))
 }
 
 /// Writes 1000 keys ten times over, 140 MB in all, so that the append-only file grows.

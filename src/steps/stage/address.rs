@@ -2,7 +2,7 @@
 
 use crate::{
     fault::key_of,
-    manifest::{json, roles, roles::Monitor},
+    manifest::{Workload, json, roles, roles::Monitor},
     steps::{Failure, Step, stage::Stage},
     traffic::{Endpoint, Secret, Sentinels, Tls},
 };
@@ -43,6 +43,13 @@ impl Stage {
         Ok(password)
     }
 
+    /// The passwords that any container of this one's pod is given: an init container may write the configuration.
+    pub(in crate::steps) fn passwords_in_pod(&self, id: &roles::ContainerId) -> Step<Vec<roles::Password>> {
+        let set = self.set()?;
+        let containers = set.get(&id.workload).and_then(Workload::of).into_iter().flat_map(|workload| workload.containers());
+        Ok(containers.flat_map(|container| set.passwords_of(&roles::ContainerId { pointer: container.pointer, ..id.clone() })).collect())
+    }
+
     /// Whom clients of a server trust: the authority that it trusts itself, by its certificate as the cluster has it now.
     pub(in crate::steps) async fn trusted(&mut self, tls: Option<&roles::Tls>) -> Step<Option<Tls>> {
         let Some(tls) = tls else { return Ok(None) };
@@ -57,7 +64,9 @@ impl Stage {
         } else {
             held.as_str().map(Into::into)
         };
-        Ok(Some(Tls { authority: text.ok_or_else(|| missing(format!("{key} has no {name}")))?, name: None }))
+        // A generated certificate cannot name the IP addresses that Sentinels may announce.
+        let certified = self.derived.certificate.then(|| "localhost".to_owned());
+        Ok(Some(Tls { authority: text.ok_or_else(|| missing(format!("{key} has no {name}")))?, name: certified }))
     }
 
     /// The master that the set's Sentinels watch, with the times that they are configured with.
@@ -87,7 +96,7 @@ impl Stage {
                 (None, None) => Vec::new(),
             }
         });
-        let sentinels = Sentinels { master: master.name.clone(), at: at.collect(), password: None, tls: None };
+        let sentinels = Sentinels { master: master.name.clone(), at: at.collect(), password: self.sentinel_password.clone(), tls: None };
         Ok(Some(sentinels).filter(|sentinels| !sentinels.at.is_empty()))
     }
 }

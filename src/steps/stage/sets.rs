@@ -86,6 +86,7 @@ impl Stage {
                 let set = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
                 let derived = crate::steps::stage::variants::derive(name, set.as_ref())?;
                 self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
+                self.runs_derived(name);
                 Ok(Arc::new(derived))
             }
         }

@@ -1,5 +1,9 @@
 //! Makes a variant that a document names out of a tree that has no such overlay: one typed change of the set.
 
+pub(in crate::steps) mod access;
+pub(in crate::steps) mod confirm;
+pub(in crate::steps) mod edit;
+
 use crate::{
     manifest::{ManifestSet, Roles, roles::Volume},
     steps::{Failure, Step, stage::workload::Redis},
@@ -19,9 +23,38 @@ const DERIVED: &[(&str, Change)] = &[
     ("catalog-api", has_clients),
 ];
 
+/// Variants that a start script or a probe can defeat, each with what it changes.
+const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
+    ("password", "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a password", access::require_password),
+    ("restricted", "adds a NetworkPolicy that admits the clients, unless Redis has one", access::restrict_network),
+    ("tls", "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed", access::enable_tls),
+    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set| scale(set, 5)),
+    ("single", "has 1 replica and min-replicas-to-write 0; it cannot fail over", |set| scale(set, 1).and_then(|()| configure(set, SINGLE))),
+    ("no-persistence", "turns snapshots and the append-only file off", |set| configure(set, NO_PERSISTENCE)),
+    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set| configure(set, APPENDFSYNC_ALWAYS)),
+];
+
+const SINGLE: &[(&str, &str)] = &[("min-replicas-to-write", "0")];
+/// A replica would otherwise keep the file of its first sync, and load it at its next start.
+const NO_PERSISTENCE: &[(&str, &str)] = &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
+const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
+
+/// Passes settings to Redis as its last options, which override its configuration file.
+fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
+    let id = Redis::in_set(set, None)?.role.server.id;
+    settings.iter().try_for_each(|(name, value)| edit::add_options(set, &id, edit::Program::Redis, &[&format!("--{name}"), value]))
+}
+
+fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
+    let id = Redis::in_set(set, None)?.role.server.id;
+    edit::field(set, &id, "/spec")?["replicas"] = json!(replicas);
+    Ok(())
+}
+
 /// The variant of the set.
 pub(in crate::steps) fn derive(name: &str, set: &ManifestSet) -> Step<ManifestSet> {
-    let Some((_, change)) = DERIVED.iter().find(|(known, _)| *known == name) else {
+    let mut all = DERIVED.iter().copied().chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
+    let Some((_, change)) = all.find(|(known, _)| *known == name) else {
         return Err(Failure::absent(format!("the manifests have no overlay {name}")));
     };
     let mut derived = set.clone();
@@ -147,63 +180,12 @@ fn container<'set>(template: &'set mut Value, redis: &Redis) -> Step<&'set mut V
         .ok_or_else(|| Failure::broken("the container of Redis is not in its template"))
 }
 
-/// Gives the server more options: to a script where it starts the server, else to the arguments.
-fn more_options(container: &mut Value, options: &[&str]) {
-    let length = |list: &Value| list.as_array().map_or(0, Vec::len);
-    let (commands, arguments) = (length(&container["command"]), length(&container["args"]));
-    let word = |index: usize| -> Option<&str> {
-        if index < commands { container["command"][index].as_str() } else { container["args"][index - commands].as_str() }
-    };
-    let is_shell =
-        commands > 0 && word(0).is_some_and(|program| matches!(program.rsplit('/').next(), Some("sh" | "bash" | "ash" | "dash")));
-    if is_shell {
-        let script = (1..commands + arguments).find(|&index| word(index).is_some_and(|word| !word.starts_with('-')));
-        let is_text = (1..script.unwrap_or(1)).any(|index| word(index).is_some_and(|word| !word.starts_with("--") && word.contains('c')));
-        if let (Some(index), true) = (script, is_text)
-            && let Some(text) = word(index).and_then(|text| with_options(text, options))
-        {
-            let place = if index < commands { &mut container["command"][index] } else { &mut container["args"][index - commands] };
-            *place = text.into();
-            return;
-        }
-    }
-    // Without arguments of its own a command takes the options itself.
-    let list = if arguments == 0 && commands > 0 { "command" } else { "args" };
-    match container[list].as_array_mut() {
-        Some(words) => words.extend(options.iter().map(|option| json!(option))),
-        None => container[list] = json!(options),
-    }
-}
-
-/// The script with options at the end of the command that starts the server; `None` where none of its words does.
-fn with_options(script: &str, options: &[&str]) -> Option<String> {
-    let start = script.find("redis-server")?;
-    let mut quote = None;
-    let mut end = script.len();
-    let mut letters = script[start..].char_indices();
-    while let Some((at, letter)) = letters.next() {
-        match (quote, letter) {
-            // What follows is no end: a continued line, a quoted sign.
-            (_, '\\') => drop(letters.next()),
-            (Some(open), close) if open == close => quote = None,
-            (None, '"' | '\'') => quote = Some(letter),
-            (None, '\n' | ';' | '&' | '|' | '>') => {
-                end = start + at;
-                break;
-            }
-            _ => {}
-        }
-    }
-    let (server, rest) = script.split_at(end);
-    Some(format!("{} {} {rest}", server.trim_end(), options.join(" ")).trim_end().to_owned())
-}
-
 /// The document's one change and nothing else: `--appendonly yes` and a claim.
 pub(in crate::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
     let claim = json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } });
     mount(set, &redis, "redis-data", &claim)?;
-    more_options(container(template(set)?, &redis)?, &["--appendonly", "yes"]);
+    configure(set, &[("appendonly", "yes")])?;
     set.add(json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": { "name": "redis-data", "namespace": redis.workload.namespace },
@@ -279,18 +261,18 @@ spec:
     }
 
     #[rstest::rstest]
-    #[case::a_command(json!({ "command": ["redis-server"] }), json!({ "command": ["redis-server", "--appendonly", "yes"] }))]
-    #[case::arguments(json!({ "args": ["--save", ""] }), json!({ "args": ["--save", "", "--appendonly", "yes"] }))]
-    #[case::a_script(json!({ "command": ["sh", "-c", "exec redis-server /a.conf"] }), json!({ "command": ["sh", "-c", "exec redis-server /a.conf --appendonly yes"] }))]
-    #[case::a_script_that_goes_on(
-        json!({ "command": ["/bin/sh", "-ec"], "args": ["redis-server --x 'a;b' \\\n  --y & wait"] }),
-        json!({ "command": ["/bin/sh", "-ec"], "args": ["redis-server --x 'a;b' \\\n  --y --appendonly yes & wait"] })
-    )]
-    #[case::a_script_elsewhere(json!({ "command": ["sh", "/run.sh"] }), json!({ "command": ["sh", "/run.sh", "--appendonly", "yes"] }))]
-    fn options_reach_the_server(#[case] mut container: Value, #[case] expected: Value) {
-        more_options(&mut container, &["--appendonly", "yes"]);
-        container.as_object_mut().expect("a container").retain(|_, value| !value.is_null());
-        assert_eq!(container, expected);
+    #[case("no-persistence", "appendonly", "no")]
+    #[case("no-persistence", "save", "")]
+    #[case("appendfsync-always", "appendfsync", "always")]
+    #[case("single", "min-replicas-to-write", "0")]
+    #[case("tls", "tls-port", "6379")]
+    #[tokio::test]
+    async fn a_setting_reaches_redis_through_a_script_in_a_config_map(#[case] name: &str, #[case] setting: &str, #[case] value: &str) {
+        let tree = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/independent/aikernel/infrastructure/kubernetes/redis");
+        let set = ManifestSet::load(std::path::Path::new(tree)).await.expect("manifests");
+        let roles = Roles::of(&derive(name, &set).expect("a variant"));
+        assert_eq!(roles.redis[0].server.config.value(setting), Some(value));
+        assert_ne!(roles.sentinels[0].server.config.value(setting), Some(value));
     }
 
     #[test]

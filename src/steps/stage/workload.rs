@@ -197,6 +197,10 @@ impl Stage {
                 + seconds("readinessProbe", "periodSeconds", 10) * seconds("readinessProbe", "successThreshold", 1);
         }
         total += object.json.pointer("/spec/minReadySeconds").and_then(Value::as_u64).unwrap_or(0);
+        if object.kind() == "StatefulSet" && object.str_at("/spec/podManagementPolicy") != Some("Parallel") {
+            // Each pod waits for the one before it.
+            total *= redis.role.server.replicas.unwrap_or(1).max(1);
+        }
         Ok(Duration::from_secs(total) + self.patience())
     }
 

@@ -32,6 +32,7 @@ const ASKED: Limits = Limits { connect_ms: 1000, answer_ms: 2000 };
 impl World {
     /// Fills in what only running containers know, for as long as they may take to start; where the manifests tell everything nobody is asked.
     pub(in crate::steps) async fn ask_what_is_open(&mut self, limit: Duration) -> Step {
+        self.log_in_to_sentinels().await?;
         let (redis, known) = (self.stage.redis()?, self.stage.roles()?);
         let silent: Vec<usize> = (0..known.sentinels.len()).filter(|index| known.sentinels[*index].monitors.is_empty()).collect();
         if redis.unknown_address().is_none() && silent.is_empty() {
@@ -39,10 +40,12 @@ impl World {
         }
         let (set, client, target) = (self.stage.set()?, self.client().await?, self.stage.target().await?);
         let mut roles = known.as_ref().clone();
+        let tls = self.stage.trusted(redis.role.server.entrance().1).await?;
+        let service = Endpoint { host: redis.service_address().unwrap_or_default().0, tls, ..Endpoint::default() };
         if redis.unknown_address().is_some()
             && let Some(role) = roles.redis.iter_mut().find(|role| role.server.id == redis.role.server.id)
         {
-            let mut passwords = set.passwords_of(&role.server.id);
+            let mut passwords = self.stage.passwords_in_pod(&role.server.id)?;
             passwords.extend(role.password.clone());
             for password in passwords.iter().filter_map(|password| password.value.as_deref()) {
                 self.stage.evidence().secret(password);
@@ -56,7 +59,7 @@ impl World {
                     if pods.iter().any(|pod| hopeless(pod, &redis.container, 1).is_some()) {
                         return Ok(Look::Ready(None));
                     }
-                    if let Some(found) = address(&redis, &pods, &passwords, target.as_ref(), &client).await? {
+                    if let Some(found) = address(&redis, &service, &pods, &passwords, target.as_ref(), &client).await? {
                         return Ok(Look::Ready(Some(found)));
                     }
                     if pods.iter().any(is_settled) {
@@ -75,7 +78,7 @@ impl World {
         }
         for index in silent {
             let sentinel = &mut roles.sentinels[index];
-            sentinel.monitors = watched(sentinel, target.as_ref(), &client).await?;
+            sentinel.monitors = watched(sentinel, self.stage.sentinel_password.as_ref(), target.as_ref(), &client).await?;
         }
         self.stage.keep_roles(Arc::new(roles));
         Ok(())
@@ -90,15 +93,19 @@ fn is_settled(pod: &Value) -> bool {
 /// The port and the password of the first Redis that answers.
 async fn address(
     redis: &Redis,
+    service: &Endpoint,
     pods: &[Value],
     passwords: &[Password],
     target: &dyn Target,
     client: &Client,
 ) -> Step<Option<(u16, Option<Password>)>> {
     for pod in pods.iter().filter(|pod| !is_ending(pod)) {
-        let Some(endpoint) = listening(pod, &redis.container_in(pod), false, target).await? else { continue };
+        let Some(mut endpoint) = listening(pod, &redis.container_in(pod), false, target).await? else { continue };
         if redis.role.server.tls.as_ref().is_some_and(|tls| tls.port == endpoint.port) {
-            return Ok(Some((endpoint.port, redis.role.password.clone())));
+            match redis.in_pod(service, pod) {
+                Some(secure) if redis.role.password.as_ref().is_none_or(|password| password.value.is_none()) => endpoint = secure,
+                _ => return Ok(Some((endpoint.port, redis.role.password.clone()))),
+            }
         }
         let reason = match client.command_within(&endpoint, &["PING"], ASKED).await?.answer {
             Answer::Value(_) => return Ok(Some((endpoint.port, None))),
@@ -119,13 +126,14 @@ async fn address(
 }
 
 /// The masters that a Sentinel watches; none where it does not answer.
-async fn watched(sentinel: &Sentinel, target: &dyn Target, client: &Client) -> Step<Vec<Monitor>> {
+async fn watched(sentinel: &Sentinel, password: Option<&Secret>, target: &dyn Target, client: &Client) -> Step<Vec<Monitor>> {
     let workload = &sentinel.server.id.workload;
     let pods = target.list("Pod", Some(&workload.namespace)).await?;
     for pod in pods.iter().filter(|pod| is_of(pod, workload) && !is_ending(pod)) {
         let key = key_of(pod);
         let container = ContainerRef { namespace: key.namespace, pod: key.name, container: sentinel.server.id.name.clone() };
         let Some(endpoint) = listening(pod, &container, true, target).await? else { continue };
+        let endpoint = Endpoint { password: password.cloned(), ..endpoint };
         if let Answer::Value(value) = client.command_within(&endpoint, &["SENTINEL", "MASTERS"], ASKED).await?.answer {
             return Ok(value.to_json().as_array().into_iter().flatten().filter_map(|master| monitor(sentinel, master)).collect());
         }

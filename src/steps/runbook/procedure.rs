@@ -1,0 +1,102 @@
+//! Steps that run a document's own procedures on any manifests, and check the backups that they make.
+
+use crate::{
+    manifest::roles::Server,
+    steps::{Failure, Step, World, manifests::pods::lone_pod},
+    target::ContainerRef,
+    traffic::Endpoint,
+    verdict::REFUTED,
+    wait::{Look, Until},
+};
+use cucumber::{gherkin, then, when};
+use serde_json::json;
+
+/// The flags with which `redis-cli` reaches a server from its own container.
+fn cli_flags(server: &Server) -> String {
+    let (port, tls) = server.entrance();
+    let authority = tls.and(server.config.value("tls-ca-cert-file")).map(|path| format!(" --tls --cacert {path}"));
+    format!("-p {port}{}", authority.unwrap_or_default())
+}
+
+/// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE` and `$REDIS_POD`.
+#[when("the document's procedure is carried out")]
+async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
+    let mut block = world.quoted_block(step)?;
+    world.have_met().await?;
+    let (redis, members) = (world.stage.redis()?, world.everybody().await?.look().await?);
+    let master = members.masters().next().ok_or_else(|| Failure::broken(format!("there is no master: {members}")))?;
+    let password = |endpoint: &Endpoint| endpoint.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default();
+    let dump = format!("{}/{}", redis.role.data.dir, redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb"));
+    let mut variables = vec![
+        ("NAMESPACE", redis.workload.namespace.clone()),
+        ("WORKLOAD", format!("{}/{}", redis.workload.kind.to_lowercase(), redis.workload.name)),
+        ("REDIS_POD", master.name.clone()),
+        ("REDIS_CONTAINER", redis.container.clone()),
+        ("REDIS_PASSWORD", password(&master.endpoint)),
+        ("DUMP", dump),
+    ];
+    let cli = |server: &Server, variable: &str| format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server));
+    block.text = block.text.replace("$REDIS_CLI", &cli(&redis.role.server, "REDIS_PASSWORD"));
+    if block.text.contains("$SENTINEL_") {
+        variables.push(("SENTINEL_MASTER", world.stage.monitor()?.name));
+        let roles = world.stage.roles()?;
+        let ((member, _), sentinel) =
+            members.sentinels.first().zip(roles.sentinels.first()).ok_or_else(|| Failure::broken("no Sentinel runs"))?;
+        variables.push(("SENTINEL_POD", member.name.clone()));
+        variables.push(("SENTINEL_CONTAINER", member.container.container.clone()));
+        variables.push(("SENTINEL_PASSWORD", password(&member.endpoint)));
+        block.text = block.text.replace("$SENTINEL_CLI", &cli(&sentinel.server, "SENTINEL_PASSWORD"));
+    }
+    world.stage.note("the procedure is the document's, with the pod names and password of these manifests");
+    let variables: Vec<(&str, &str)> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let folder = world.stage.evidence().folder().to_owned();
+    world.carry_out(&format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
+}
+
+/// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
+#[then(expr = "a new Redis that loads {string} has every acknowledged write")]
+async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
+    let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
+    let backup = backup.map_err(|error| Failure::violated(format!("the backup {file} cannot be read: {error}")))?;
+    let (redis, object, target) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.target().await?);
+    let start = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server --dir /backup --protected-mode no";
+    let container = json!({
+        "name": "redis", "image": object.at(&format!("{}/image", redis.container_pointer())), "command": ["sh", "-c", start],
+        "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
+    });
+    let mut pod = lone_pod(&redis.workload.namespace, "restored-backup", &json!({}), 65534, container);
+    pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
+    target.apply(std::slice::from_ref(&pod)).await?;
+    let untried = |failure: Failure| failure.undecided_if(Some("the backup could not be tested".into()));
+    let endpoint = Endpoint::new(world.stage.address_of(&pod.key()).await.map_err(untried)?, 6379);
+    let container = ContainerRef { namespace: redis.workload.namespace, pod: pod.name().into(), container: "redis".into() };
+    let copy = format!("head -c {} > /backup/part && mv /backup/part /backup/dump.rdb", backup.len());
+    let copied = target.exec(&container, &["sh", "-c", &copy], &backup).await?;
+    if copied.code != 0 {
+        return Err(Failure::broken(format!("{file} cannot be copied to {container}: {}", String::from_utf8_lossy(&copied.stderr))));
+    }
+    let (client, ledger) = (world.client().await?, world.data.ledger(world.stage.evidence()).await?);
+    let loaded = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("a new Redis to load {file}"), || async {
+        let reply = client.command(&endpoint, &["PING"]).await?;
+        Ok(if reply.is_pong() { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
+    });
+    loaded.await.map_err(untried)?;
+    let comparison = client.compare(&ledger, &endpoint).await?;
+    if !comparison.is_whole() {
+        return Err(Failure::violated(format!("the backup {file} is incomplete: {comparison}")));
+    }
+    world.stage.note(format!("a separate Redis loaded all {} acknowledged writes from the backup", ledger.acknowledged()));
+    Ok(())
+}
+
+/// Reads back all acknowledged writes and reports whether the restore worked. Fails if only some are back.
+#[then("the restore brings back every acknowledged write, or Redis ignores the file")]
+async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
+    let (_, comparison) = world.comparison().await?;
+    if comparison.is_lost() {
+        world.stage.note(format!("{REFUTED}copying dump.rdb into the pod and deleting the pod restores nothing"));
+    } else if !comparison.is_whole() {
+        return Err(Failure::violated(format!("the restore is incomplete: {comparison}")));
+    }
+    Ok(())
+}
