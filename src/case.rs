@@ -13,7 +13,13 @@ use crate::{
 use async_trait::async_trait;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
 use std::{path::Path, sync::Arc, time::Duration};
+pub(crate) use subject::Crash;
 pub use subject::{Rendered, Subject, Variant};
+
+/// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.
+pub(crate) const DEPLOYS: &str = "deploys";
+/// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes violates them.
+pub(crate) const METRICS: &str = "metrics";
 
 /// Gives cases the places where they run.
 #[async_trait]

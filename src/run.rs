@@ -2,6 +2,7 @@
 //!
 //! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a scenario (`docs/decisions/0003-own-executor.md`).
 
+mod blocking;
 mod keeping;
 mod trial;
 
@@ -55,11 +56,35 @@ impl Runner {
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
+        let mut results = Vec::with_capacity(cases.len());
+        let mut open: Vec<usize> = (0..cases.len()).collect();
+        // The second round is for the cases that a crashing exporter stopped in the first.
+        for is_last in [false, true] {
+            let indices = std::mem::take(&mut open);
+            for (result, &index) in self.round(cases, &indices, is_last).await.into_iter().zip(&indices) {
+                match result {
+                    Some(result) => results.push((index, result)),
+                    None => open.push(index),
+                }
+            }
+            if open.is_empty() {
+                break;
+            }
+        }
+        results.sort_by_key(|(index, _)| *index);
+        let mut results: Vec<ScenarioResult> = results.into_iter().map(|(_, result)| result).collect();
+        blocking::mark(cases, &mut results);
+        results
+    }
+
+    /// Runs the cases with these indices. A case that needs another round has no result.
+    async fn round(&self, cases: &[Case], indices: &[usize], is_last: bool) -> Vec<Option<ScenarioResult>> {
+        let cases: &[Case] = &indices.iter().map(|&index| cases[index].clone()).collect::<Vec<_>>();
         let steps = World::collection();
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
         let mut waiting = VecDeque::from(order(cases).await);
         let mut running = FuturesUnordered::new();
-        let mut results: Vec<Option<ScenarioResult>> = vec![None; cases.len()];
+        let mut results = vec![None; cases.len()];
         let mut weight = 0;
         loop {
             while weight < self.jobs
@@ -70,7 +95,7 @@ impl Runner {
                 let own = if self.jobs == 1 { 1 } else { own };
                 weight += own;
                 let (steps, places) = (&steps, &places);
-                running.push(async move { (index, own, self.case(index, &cases[index], steps, places).await) });
+                running.push(async move { (index, own, self.case(indices[index], &cases[index], steps, places, is_last).await) });
             }
             let Some((index, own, result)) = running.next().await else { break };
             weight -= own;
@@ -82,14 +107,21 @@ impl Runner {
                 Some(result) => result,
                 None => {
                     let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
-                    self.result(case, left_alone(&places, case, outcome).await, Instant::now())
+                    Some(self.result(case, left_alone(&places, case, outcome).await, Instant::now()))
                 }
             });
         }
         all
     }
 
-    async fn case(&self, index: usize, case: &Case, steps: &Collection<World>, places: &Arc<Places>) -> ScenarioResult {
+    async fn case(
+        &self,
+        index: usize,
+        case: &Case,
+        steps: &Collection<World>,
+        places: &Arc<Places>,
+        is_last: bool,
+    ) -> Option<ScenarioResult> {
         let began = Instant::now();
         self.tell(Event::ScenarioStarted { index });
         let evidence = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
@@ -99,13 +131,14 @@ impl Runner {
                 let outcome = Outcome::Broken { step: String::new(), message };
                 let result = self.result(case, left_alone(places, case, outcome).await, began);
                 self.tell(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
-                return result;
+                return Some(result);
             }
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let again = matches!(outcome, Outcome::Failed { .. }) && world.has_crashing_exporter().await && !is_last;
         world.gather().await;
-        let stays = self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
+        let stays = !again && self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
         let outcome = if stays { outcome } else { world.leave(outcome).await };
         let outcome = match outcome {
             Outcome::Passed | Outcome::Failed { .. } if case.mutant.is_some() && !world.mutated() => {
@@ -118,7 +151,10 @@ impl Runner {
         if let Some(failure) = failure {
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
+        } else if let Some(crash) = world.bypassed_crash().filter(|_| result.outcome == Outcome::Passed) {
+            (result.manifests, result.cause) = (crash.places, Some(crash.cause));
         }
+        blocking::mark(std::slice::from_ref(case), std::slice::from_mut(&mut result));
         result.evidence = Some(evidence.folder().to_path_buf());
         result.notes = world.notes();
         result.fixtures = world.fixtures();
@@ -131,11 +167,15 @@ impl Runner {
         {
             result.outcome = Outcome::Broken { step: "writing the evidence".into(), message: format!("{:#}", anyhow::Error::from(error)) };
         }
+        if again {
+            self.tell(Event::StepStarted { index, text: "waits to run again without the exporter that crashes".into() });
+            return None;
+        }
         self.tell(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         if stays {
             self.keeping.keep(result.clone(), world);
         }
-        result
+        Some(result)
     }
 
     async fn steps(

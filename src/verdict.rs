@@ -1,5 +1,6 @@
 //! What became of a scenario, a guarantee and a run, and which exit code that makes; it renders nothing.
 
+mod blocked;
 mod cause;
 pub mod change;
 mod exit;
@@ -9,7 +10,9 @@ mod mutation;
 pub mod survival;
 
 use crate::{manifest::Place, target::Capability};
+pub(crate) use blocked::BLOCKED;
 pub use cause::Cause;
+pub(crate) use cause::{Key, step_and_message, without_names};
 pub use exit::{Ending, Exit};
 pub use guarantee::{Counts, Guarantee, Standing};
 pub use history::History;

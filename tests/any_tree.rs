@@ -123,3 +123,37 @@ fn a_variant_gets_the_supplied_secret_and_own_features_keep_every_object() {
     report.stands(&["holds", "violated"]);
     report.says_once("1 object has nothing to do with Redis and was left alone: 1 IngressRouteTCP");
 }
+
+#[test]
+fn a_crashing_exporter_is_left_out_and_hides_no_other_fault() {
+    let feature = r#"Feature: Own
+  Background:
+    Given Redis runs from the manifests
+  @OWN-1 @shared
+  Rule: It evicts
+    Scenario: the policy
+      Then Redis answers CONFIG GET "maxmemory-policy" with "allkeys-lru"
+  @OWN-2
+  Rule: It persists
+    Scenario: the file
+      Then Redis answers CONFIG GET "appendonly" with "yes"
+  @OWN-3 @metrics @shared
+  Rule: It has metrics
+    Scenario: they are scraped
+      Then each exporter says that its Redis is up
+  @OWN-4
+  Rule: It has alerts
+    Scenario: they need metrics
+      Then each exporter says that its Redis is up
+"#;
+    let exporter = "      containers:
+      - { name: metrics, image: 'redis:7-alpine', command: [sh, -c, 'echo unknown flag; exit 2'], ports: [{ containerPort: 9121 }], readinessProbe: { tcpSocket: { port: 9121 } } }\n";
+    let manifests = BUS.replacen("      containers:\n", exporter, 1);
+    let report = Report::of(&[("k8s/bus.yaml", &manifests), ("own.feature", feature), OWN_SYSTEM], "own");
+    report.says_once("violated (exit 1): 2 of 4 guarantees are violated: OWN-2, OWN-3; 1 is blocked");
+    report.says_once("appendonly is \"no\"");
+    report.says_once("a sidecar of Deployment agentsmith/redis does not start: container metrics");
+    report.says_once("unknown flag");
+    report.says_once("container metrics, does not start and was left out");
+    assert!(report.json["guarantees"][3]["blocked_by"].as_str().is_some_and(|cause| cause.contains("container metrics")));
+}

@@ -1,8 +1,10 @@
 //! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
 
 use crate::{
-    manifest::{ManifestError, ManifestSet, Object, Roles, roles::ContainerId},
+    manifest::{ManifestError, ManifestSet, Object, Place, Roles, roles::ContainerId},
     spec::System,
+    target::WithoutProgram,
+    verdict::Cause,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,6 +28,16 @@ pub enum Variant {
     Derived,
 }
 
+/// An exporter that was seen to crash.
+#[derive(Clone, Debug)]
+pub(crate) struct Crash {
+    /// The hashes of the set in which it crashed; in another variant it may run.
+    pub(crate) manifests: BTreeMap<String, String>,
+    pub(crate) exporter: WithoutProgram,
+    pub(crate) cause: Cause,
+    pub(crate) places: Vec<Place>,
+}
+
 /// A system whose manifests are rendered at most once.
 #[derive(Debug)]
 pub struct Subject {
@@ -36,6 +48,7 @@ pub struct Subject {
     supplied: OnceCell<Rendered>,
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
     remarks: std::sync::Mutex<BTreeSet<String>>,
+    crashes: std::sync::Mutex<Vec<Crash>>,
     weight: OnceCell<usize>,
     needed: OnceCell<Needed>,
 }
@@ -56,6 +69,7 @@ impl Subject {
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
             remarks: std::sync::Mutex::default(),
+            crashes: std::sync::Mutex::default(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),
         })
@@ -70,6 +84,19 @@ impl Subject {
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
         self.remarks.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    /// Remembers a crash, so that later scenarios can leave the exporter out.
+    pub(crate) fn record_crash(&self, crash: Crash) {
+        let mut crashes = self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
+        if !crashes.iter().any(|known| (&known.manifests, &known.exporter) == (&crash.manifests, &crash.exporter)) {
+            crashes.push(crash);
+        }
+    }
+
+    /// The crashes that were recorded.
+    pub(crate) fn crashes(&self) -> Vec<Crash> {
+        self.crashes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The set that is applied.

@@ -1,15 +1,11 @@
 //! What did not hold, by its cause: each is told once, however many guarantees it breaks. It renders nothing.
 
 use super::style::harmless;
-use crate::{
-    manifest::Place,
-    verdict::{Cause, Guarantee, Outcome, ScenarioResult, Standing},
-};
+use crate::verdict::{Cause, Guarantee, Outcome, ScenarioResult, Standing};
+pub(super) use crate::verdict::{Key, step_and_message, without_names};
 
 /// Most ids that stand for a cause.
 const NAMED: usize = 3;
-/// So many guarantees that one cause breaks need no line of their own.
-const MANY: usize = 5;
 
 /// A cause with everything that it keeps from being held.
 #[derive(Debug)]
@@ -18,37 +14,10 @@ pub(super) struct Reason<'g, 'v> {
     pub(super) standing: Standing,
     /// In the order of the run, each once.
     pub(super) guarantees: Vec<&'g Guarantee<'v>>,
+    /// Those that it only kept from being tried. If it violates none, `guarantees` has these too.
+    pub(super) blocked: Vec<&'g Guarantee<'v>>,
     /// The first scenario, which speaks for the others.
     pub(super) scenario: &'v ScenarioResult,
-}
-
-/// What two scenarios have in common that ended for the same reason.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
-    standing: Standing,
-    text: String,
-    manifests: Vec<Place>,
-}
-
-impl Key {
-    /// `None` for a scenario that held.
-    pub(super) fn of(scenario: &ScenarioResult) -> Option<Self> {
-        let standing = scenario.outcome.standing();
-        let text = match (&scenario.cause, &scenario.outcome) {
-            (_, Outcome::Passed) => return None,
-            (Some(cause), _) => cause.text.clone(),
-            (None, Outcome::Unsupported { capability, reason }) => format!("{capability}: {reason}"),
-            (None, outcome) => without_names(step_and_message(outcome).1),
-        };
-        Some(Self { standing, text, manifests: scenario.manifests.clone() })
-    }
-}
-
-/// A text without what differs from one try to the next: pods, times, addresses and ports have digits. Lines of the manifests have some as
-/// well, and are compared by themselves.
-pub(super) fn without_names(text: &str) -> String {
-    let word = |word: &str| if word.contains(|letter: char| letter.is_ascii_digit()) { "#".to_owned() } else { word.to_owned() };
-    text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// Every cause, in the order in which the run met them.
@@ -59,17 +28,23 @@ pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g,
             match reasons.iter_mut().find(|reason| reason.is_of(scenario)) {
                 Some(known) if std::ptr::eq(known.guarantees[known.guarantees.len() - 1], guarantee) => {}
                 Some(known) => known.guarantees.push(guarantee),
-                None => reasons.push(Reason { standing: scenario.outcome.standing(), guarantees: vec![guarantee], scenario }),
+                None => reasons.push(Reason {
+                    standing: scenario.outcome.standing(),
+                    guarantees: vec![guarantee],
+                    blocked: Vec::new(),
+                    scenario,
+                }),
             }
         }
     }
+    reasons.iter_mut().for_each(Reason::separate_blocked);
     reasons
 }
 
 impl Reason<'_, '_> {
     /// Whether the scenario ended for this reason.
     pub(super) fn is_of(&self, scenario: &ScenarioResult) -> bool {
-        scenario.system == self.scenario.system && Key::of(scenario) == Key::of(self.scenario)
+        scenario.ends_like(self.scenario)
     }
 
     /// `HA-2, HA-3, HA-4 and 19 more`.
@@ -77,14 +52,19 @@ impl Reason<'_, '_> {
         ids(&self.guarantees)
     }
 
-    /// Whether it breaks so many guarantees that it says more than each of them.
-    pub(super) fn is_common(&self) -> bool {
-        self.standing > Standing::Undecided && self.guarantees.len() >= MANY
+    fn separate_blocked(&mut self) {
+        let first = self.scenario;
+        let violates = |scenario: &&ScenarioResult| !scenario.is_blocked() && scenario.ends_like(first);
+        let violated: Vec<_>;
+        (violated, self.blocked) = self.guarantees.iter().partition(|guarantee| guarantee.scenarios.iter().any(violates));
+        if let Some(scenario) = violated.iter().flat_map(|guarantee| guarantee.scenarios.iter().copied()).find(violates) {
+            (self.guarantees, self.scenario) = (violated, scenario);
+        }
     }
 
-    /// Whether the guarantee does not hold for this reason, or for this one as well.
-    pub(super) fn breaks(&self, guarantee: &Guarantee<'_>) -> bool {
-        self.guarantees.iter().any(|other| (other.system, other.feature, &other.id) == (guarantee.system, guarantee.feature, &guarantee.id))
+    /// The cause with the guarantees that it violates, if any: `HA-2: Sentinel does not start`.
+    pub(super) fn headline(&self) -> String {
+        if self.scenario.is_blocked() { self.text() } else { format!("{}: {}", self.ids(), self.text()) }
     }
 
     /// Why, without what has a row of its own.
@@ -108,15 +88,6 @@ pub(super) fn told(scenario: &ScenarioResult) -> &str {
     }
 }
 
-/// The step that did not hold, and what it saw.
-pub(super) fn step_and_message(outcome: &Outcome) -> (&str, &str) {
-    match outcome {
-        Outcome::Failed { step, message } | Outcome::Broken { step, message } => (step, message),
-        Outcome::Skipped { reason } | Outcome::Unsupported { reason, .. } => ("", reason),
-        Outcome::Passed => ("", ""),
-    }
-}
-
 /// The one word for what became of something.
 pub(super) fn word(standing: Standing, absent: bool) -> &'static str {
     match standing {
@@ -133,7 +104,7 @@ pub(super) fn word(standing: Standing, absent: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::Verdict;
+    use crate::{manifest::Place, verdict::Verdict};
 
     fn failed(id: &str, message: &str, line: u64) -> ScenarioResult {
         let outcome = Outcome::Failed { step: format!("Then {id}"), message: message.into() };

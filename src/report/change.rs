@@ -36,7 +36,7 @@ pub struct Compared {
 /// `keeps all writes → LOSES writes`, or what it is beside its base.
 pub(super) fn turned(change: &Change) -> String {
     let told = |found: Option<_>| found.map_or_else(String::new, |found: Found| found.to_string());
-    let (before, after) = (told(change.before), told(change.after));
+    let (before, after) = (told(change.before), if change.is_blocked() { "BLOCKED".into() } else { told(change.after) });
     match change.turn {
         Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
         Turn::New | Turn::NewAndBad => format!("{after} (new)"),

@@ -111,6 +111,7 @@ impl Narrator {
                 format!("{}{why}.", so_far(survival, &self.style))
             }
             (None, Outcome::Passed) => self.style.paint(paint, "The promise is kept."),
+            (None, _) if result.is_blocked() => self.style.paint(paint, format!("Blocked by another fault: {}", harmless(because(result)))),
             (None, Outcome::Failed { .. }) => self.style.paint(paint, format!("The promise is broken: {}", harmless(because(result)))),
             (None, _) => self.style.paint(paint, format!("Not tested: {}", harmless(because(result)))),
         };

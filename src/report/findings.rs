@@ -2,7 +2,7 @@
 
 use super::{
     Compared, Run,
-    causes::{reasons, told, without_names},
+    causes::{ids, reasons, without_names},
     style::harmless,
     terminal::nearby,
 };
@@ -60,9 +60,14 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !super::survival::tells(guarantee));
     for reason in reasons(&guarantees).iter().filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken)) {
-        let text = format!("{}: {}", reason.ids(), told(reason.scenario));
+        let blocks = if reason.blocked.is_empty() { String::new() } else { format!("; it blocks {}", ids(&reason.blocked)) };
+        let text = format!("{}{blocks}", reason.headline());
         all.push(finding(&reason.guarantees[0].id, &text, reason.scenario.manifests.first(), &reason.scenario.system, true));
     }
+    let bypassed = run.verdict.bypassed_fault();
+    all.extend(
+        bypassed.map(|(scenario, cause)| finding(&scenario.guarantee, &cause.text, scenario.manifests.first(), &scenario.system, true)),
+    );
     all
 }
 

@@ -1,6 +1,6 @@
 //! The report for programs: JSON with a schema number that moves when a field changes its meaning or goes.
 
-use super::{Run, Style};
+use super::{Run, Style, causes::told};
 use crate::verdict::Ending;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub(super) const SCHEMA: u32 = 1;
 /// Writes the whole report; the style is for people only.
 pub(super) fn render(run: &Run, _: &Style) -> String {
     let verdict = &run.verdict;
-    let report = json!({
+    let mut report = json!({
         "schema": SCHEMA,
         "tool": tool(&run.version),
         "run": {
@@ -28,6 +28,12 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         "survival": verdict.survivals(),
         "remarks": verdict.remarks,
     });
+    report["counts"]["blocked"] = verdict.blocked().into();
+    for (index, guarantee) in verdict.guarantees().iter().enumerate() {
+        if let Some(scenario) = guarantee.blocked_by() {
+            report["guarantees"][index]["blocked_by"] = told(scenario).into();
+        }
+    }
     format!("{report:#}\n")
 }
 

@@ -130,7 +130,9 @@ fn case(out: &mut String, scenario: &ScenarioResult, required: &[Event]) {
                 element("failure", "lost", &message, &told(scenario, "", &message));
             }
         }
-        Outcome::Failed { step, message } => element("failure", "violated", message, &told(scenario, step, message)),
+        Outcome::Failed { step, message } => {
+            element("failure", if scenario.is_blocked() { "blocked" } else { "violated" }, message, &told(scenario, step, message))
+        }
         Outcome::Broken { step, message } => element("error", "broken", message, &told(scenario, step, message)),
         Outcome::Unsupported { capability, reason } => {
             element("skipped", "not-proven-here", &format!("not proven: {capability}"), &told(scenario, "", reason));

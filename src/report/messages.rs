@@ -1,6 +1,6 @@
 //! A run as Cucumber Messages, one JSON object a line, for everything that reads runs of Gherkin: <https://github.com/cucumber/messages>.
 
-use super::{Run, Style, causes::step_and_message};
+use super::{Run, Style};
 use crate::verdict::{Guarantee, Outcome, ScenarioResult};
 use serde_json::{Value, json};
 use std::{
@@ -156,7 +156,7 @@ fn steps(scenario: &ScenarioResult) -> Vec<Step<'_>> {
     let (status, message) = match &scenario.outcome {
         Outcome::Passed => ("PASSED", String::new()),
         // Broken is not passed, and FAILED is the only status that all readers count as a failure.
-        Outcome::Failed { .. } | Outcome::Broken { .. } => ("FAILED", step_and_message(&scenario.outcome).1.to_owned()),
+        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => ("FAILED", message.clone()),
         Outcome::Unsupported { capability, reason } => ("SKIPPED", format!("{capability}: {reason}")),
         Outcome::Skipped { reason } => ("SKIPPED", reason.clone()),
     };

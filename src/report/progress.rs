@@ -85,13 +85,16 @@ impl Progress {
     /// The line of a finished scenario; one that ended for the reason of an earlier guarantee names that.
     fn finished_line(&self, result: &ScenarioResult, as_first: Option<&str>) -> String {
         let standing = result.outcome.standing();
-        let (sign, paint) = sign(standing);
+        let (sign, paint) = if result.is_blocked() { super::terminal::BLOCKED } else { sign(standing) };
+        let reason = because(result).lines().next().unwrap_or_default();
         let told = match (&result.outcome, as_first) {
             (Outcome::Passed, _) => String::new(),
+            (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
+            (_, None) if result.is_blocked() => format!(": blocked ({reason})"),
             (_, Some(first)) => format!(": {}, as {first}", word(standing, result.is_absent())),
             (Outcome::Unsupported { capability, .. }, None) => format!(": {} ({capability})", word(standing, false)),
-            (Outcome::Skipped { .. }, None) => format!(": {} ({})", word(standing, result.is_absent()), because(result)),
-            (Outcome::Failed { .. } | Outcome::Broken { .. }, None) => format!(": {}", because(result).lines().next().unwrap_or_default()),
+            (Outcome::Skipped { .. }, None) => format!(": {} ({reason})", word(standing, result.is_absent())),
+            (Outcome::Failed { .. } | Outcome::Broken { .. }, None) => format!(": {reason}"),
         };
         let total = self.selected.len();
         let digits = total.to_string().len();

@@ -21,6 +21,8 @@ const WIDE: usize = 100;
 const PROMISE: usize = 76;
 /// Columns for a time: `12 min 05 s`.
 const TIME: usize = 10;
+/// The sign of what is blocked by another fault, and its colour.
+pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
 
 /// Writes the whole report.
 pub(super) fn render(run: &Run, style: &Style) -> String {
@@ -33,20 +35,19 @@ pub(super) fn render(run: &Run, style: &Style) -> String {
     let columns = Columns::of(&guarantees, style);
     let common = common_notes(&guarantees);
     let reasons = reasons(&guarantees);
-    let commonly_broken = |guarantee: &Guarantee<'_>| reasons.iter().any(|reason| reason.is_common() && reason.breaks(guarantee));
     for document in documents(&guarantees) {
         let (system, feature) = (document[0].system, document[0].feature);
         let _ = writeln!(out, "\n{} · {}", style.paint(Paint::Strong, system), style.paint(Paint::Strong, feature));
-        let (broken, others): (Vec<_>, Vec<_>) = document.iter().partition(|guarantee| commonly_broken(guarantee));
+        let (blocked, others): (Vec<_>, Vec<_>) = document.iter().partition(|guarantee| guarantee.is_blocked());
         for guarantee in others {
             line(&mut out, guarantee, &columns, style);
             for note in packed(notes(guarantee, &common), columns.room) {
                 let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, note), before = columns.before);
             }
         }
-        if !broken.is_empty() {
-            let (sign, paint) = sign(Standing::Violated);
-            let _ = writeln!(out, "  {} {}: see below", style.paint(paint, sign), style.paint(Paint::Strong, ids(&broken)));
+        if !blocked.is_empty() {
+            let ids: Vec<&str> = blocked.iter().map(|guarantee| guarantee.id.as_str()).collect();
+            let _ = writeln!(out, "  {} blocked by a fault below: {}", style.paint(BLOCKED.1, BLOCKED.0), ids.join(", "));
         }
     }
     // What an interrupted run did not get to needs no explanation.
@@ -54,20 +55,15 @@ pub(super) fn render(run: &Run, style: &Style) -> String {
         Standing::Undecided => !run.verdict.interrupted && !reason.scenario.is_absent(),
         standing => standing > Standing::Undecided,
     };
-    // What else keeps such a guarantee from being held can be told once the common cause is mended.
-    let (told, later): (Vec<_>, Vec<_>) = reasons
-        .iter()
-        .filter(is_wrong)
-        .partition(|reason| reason.is_common() || !reason.guarantees.iter().all(|guarantee| commonly_broken(guarantee)));
-    for reason in told {
+    for reason in reasons.iter().filter(is_wrong) {
         details(&mut out, run, reason, style);
     }
-    if !later.is_empty() {
-        let _ = writeln!(
-            out,
-            "\n{} of these guarantees can be seen once that is mended, or by --report html=FILE",
-            plural(later.len(), "other cause")
-        );
+    if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
+        let (sign, paint) = sign(Standing::Violated);
+        let _ = writeln!(out, "\n{} {}", style.paint(paint, sign), harmless(&cause.text));
+        for (name, text) in rows(run, scenario).iter().filter(|(name, _)| matches!(*name, "it said" | "manifest")) {
+            row(&mut out, name, text, style);
+        }
     }
     let absent: Vec<_> = reasons.iter().filter(|reason| reason.scenario.is_absent()).collect();
     untried(&mut out, "Not here: the manifests do not contain it", &absent, style);
@@ -178,7 +174,8 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
         1 => None,
         scenarios => Some(plural(scenarios, "scenario")),
     };
-    let word = (guarantee.standing != Standing::Holds).then(|| word(guarantee.standing, guarantee.is_absent()).to_owned());
+    let word = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing, guarantee.is_absent()) };
+    let word = (guarantee.standing != Standing::Holds).then(|| word.to_owned());
     scenarios.into_iter().chain(word).collect::<Vec<_>>().join(", ")
 }
 
@@ -219,15 +216,15 @@ fn packed(all: Vec<String>, room: usize) -> Vec<String> {
 /// Everything that a reader needs about what did not hold for one reason.
 fn details(out: &mut String, run: &Run, reason: &Reason<'_, '_>, style: &Style) {
     let (scenario, guarantee) = (reason.scenario, reason.guarantees[0]);
-    let is_alone = reason.guarantees.len() == 1;
+    let is_alone = reason.guarantees.len() == 1 && !scenario.is_blocked();
     let (sign, paint) = sign(reason.standing);
-    let ids = style.paint(Paint::Strong, reason.ids());
-    let title =
-        if is_alone { format!("{ids}  {}", harmless(guarantee.promise)) } else { format!("{ids}: {}", indented(&reason.text(), 4)) };
-    let _ = writeln!(out, "\n{} {title}", style.paint(paint, sign));
-    let mut row = |name: &str, text: &str| {
-        let _ = writeln!(out, "    {}  {}", style.paint(Paint::Quiet, format!("{name:8}")), indented(&harmless(text), 14));
+    let title = if is_alone {
+        format!("{}  {}", style.paint(Paint::Strong, reason.ids()), harmless(guarantee.promise))
+    } else {
+        indented(&reason.headline(), 4)
     };
+    let _ = writeln!(out, "\n{} {title}", style.paint(paint, sign));
+    let mut row = |name: &str, text: &str| row(out, name, text, style);
     if is_alone {
         row("scenario", &format!("{}{}", scenario.scenario, repeated(guarantee, scenario)));
         row("", &scenario.place.to_string());
@@ -236,6 +233,13 @@ fn details(out: &mut String, run: &Run, reason: &Reason<'_, '_>, style: &Style) 
     for (name, text) in rows(run, scenario).iter().filter(|(name, _)| is_alone || !matches!(*name, "step" | "because")) {
         row(name, text);
     }
+    if !reason.blocked.is_empty() {
+        row("blocks", &ids(&reason.blocked));
+    }
+}
+
+fn row(out: &mut String, name: &str, text: &str, style: &Style) {
+    let _ = writeln!(out, "    {}  {}", style.paint(Paint::Quiet, format!("{name:8}")), indented(&harmless(text), 14));
 }
 
 /// What there is to know of a scenario that did not hold, each with its name.
@@ -304,7 +308,9 @@ fn counted(out: &mut String, run: &Run, style: &Style) {
     };
     let absent = run.verdict.guarantees().iter().filter(|guarantee| guarantee.is_absent()).count();
     part(counts.holds, if counts.holds == 1 { "holds" } else { "hold" }, Paint::Good);
-    part(counts.violated, word(Standing::Violated, false), Paint::Bad);
+    let blocked = run.verdict.blocked();
+    part(counts.violated - blocked, word(Standing::Violated, false), Paint::Bad);
+    part(blocked, "blocked", Paint::Odd);
     part(counts.broken, word(Standing::Broken, false), Paint::Bad);
     part(counts.undecided - absent, word(Standing::Undecided, false), Paint::Odd);
     part(absent, word(Standing::Undecided, true), Paint::Odd);

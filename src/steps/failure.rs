@@ -108,6 +108,11 @@ impl Failure {
         matches!(self.why, Why::Violated(_))
     }
 
+    /// Whether the step needed a container of this image that was not started.
+    pub(super) fn lacks_program(&self, image: &str) -> bool {
+        matches!(&self.why, Why::Unsupported(Unsupported { capability: Capability::Program(lacked), .. }) if lacked == image)
+    }
+
     /// We could not tell.
     pub fn broken(why: impl Into<String>) -> Self {
         Self::of(Why::Broken(why.into()))

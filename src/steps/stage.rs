@@ -11,6 +11,7 @@ pub(super) mod variants;
 pub(super) mod workload;
 
 mod apply;
+mod exporters;
 mod places;
 mod sets;
 mod stand_ins;
@@ -184,8 +185,9 @@ impl Stage {
         let target = self.target().await?;
         let (Some(unrecorded), Some(_)) = (&self.unrecorded, &self.applied) else { return Ok(target) };
         let (stand_ins, written) = (self.stand_ins.clone(), self.written()?);
+        let crashing: Vec<_> = self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
         let recorded = Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
-        Ok(Arc::new(recorded.preparing(move |objects| stand_ins.fit(&written.objects, objects))))
+        Ok(Arc::new(recorded.preparing(move |objects| exporters::without(stand_ins.fit(&written.objects, objects), &crashing))))
     }
 
     /// Other objects were applied than those of the last `apply`.

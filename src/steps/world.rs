@@ -6,7 +6,7 @@ mod ready;
 mod sentinel_login;
 
 use crate::{
-    case::{Case, Places},
+    case::{Case, Crash, Places},
     evidence::Evidence,
     steps::{
         data::Data,
@@ -59,7 +59,20 @@ impl World {
 
     /// The failure of a step, in the light of what stood in for parts of the manifests.
     pub(crate) fn explained(&self, failure: Failure) -> Failure {
-        self.unless_derived(failure).unless(self.stage.doubt.clone())
+        self.stage.blame_exporter(self.unless_derived(failure).unless(self.stage.doubt.clone()))
+    }
+
+    /// Whether an exporter crashes here that another attempt would leave out.
+    pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
+        self.stage.find_crashing_exporters().await.unwrap_or_else(|failure| {
+            self.evidence().timeline("exporters", serde_json::json!({ "error": failure.to_string() }));
+            false
+        })
+    }
+
+    /// The crash of an exporter that the scenario ran without.
+    pub(crate) fn bypassed_crash(&self) -> Option<Crash> {
+        self.stage.left_out_exporters().into_iter().next()
     }
 
     /// What was noted.

@@ -1,6 +1,7 @@
 //! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason, and a report tells it once.
 
-use super::{Outcome, ScenarioResult};
+use super::{BLOCKED, Outcome, ScenarioResult, Standing};
+use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 
 /// The reason, without the pod, the time and the port of a single try.
@@ -17,9 +18,52 @@ pub struct Cause {
 }
 
 impl ScenarioResult {
+    /// Whether both ended for the same reason.
+    pub(crate) fn ends_like(&self, other: &Self) -> bool {
+        self.system == other.system && Key::of(self) == Key::of(other)
+    }
+
     /// Whether it was not tried since the manifests do not contain what it is about.
     #[must_use]
     pub fn is_absent(&self) -> bool {
         matches!(self.outcome, Outcome::Skipped { .. }) && self.cause.as_ref().is_some_and(|cause| cause.absent)
+    }
+}
+
+/// What two scenarios have in common that ended for the same reason.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    standing: Standing,
+    text: String,
+    manifests: Vec<Place>,
+}
+
+impl Key {
+    /// `None` for a scenario that held.
+    pub(crate) fn of(scenario: &ScenarioResult) -> Option<Self> {
+        let standing = scenario.outcome.standing();
+        let text = match (&scenario.cause, &scenario.outcome) {
+            (_, Outcome::Passed) => return None,
+            (Some(cause), _) => cause.text.clone(),
+            (None, Outcome::Unsupported { capability, reason }) => format!("{capability}: {reason}"),
+            (None, outcome) => without_names(step_and_message(outcome).1),
+        };
+        Some(Self { standing, text, manifests: scenario.manifests.clone() })
+    }
+}
+
+/// A text without what differs from one try to the next: pods, times, addresses and ports have digits. Lines of the manifests have some as
+/// well, and are compared by themselves.
+pub(crate) fn without_names(text: &str) -> String {
+    let word = |word: &str| if word.contains(|letter: char| letter.is_ascii_digit()) { "#".to_owned() } else { word.to_owned() };
+    text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
+}
+
+/// The step that did not hold, and what it saw.
+pub(crate) fn step_and_message(outcome: &Outcome) -> (&str, &str) {
+    match outcome {
+        Outcome::Failed { step, message } | Outcome::Broken { step, message } => (step, message.strip_prefix(BLOCKED).unwrap_or(message)),
+        Outcome::Skipped { reason } | Outcome::Unsupported { reason, .. } => ("", reason),
+        Outcome::Passed => ("", ""),
     }
 }

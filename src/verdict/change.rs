@@ -1,6 +1,6 @@
 //! What a change of the manifests does to what they keep: two verdicts, held against each other.
 
-use super::{Ending, Exit, Guarantee, Outcome, Standing, Verdict, survival};
+use super::{BLOCKED, Ending, Exit, Guarantee, Outcome, Standing, Verdict, step_and_message, survival};
 use crate::manifest::Place;
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
@@ -119,6 +119,13 @@ pub struct Change {
     pub place: Option<Place>,
 }
 
+impl Change {
+    /// Whether another fault keeps the guarantee from being tried in the changed manifests.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.why.iter().any(|why| why.starts_with(BLOCKED))
+    }
+}
+
 /// All of them, and what was not compared.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Changes {
@@ -221,11 +228,19 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             all.push(Seen { key, found: Found::Fate(result.fate), why, place });
         }
     }
+    let bypassed = verdict.bypassed_fault();
     let of_documents = |guarantee: &Guarantee<'_>| guarantee.scenarios.iter().any(|scenario| scenario.survival.is_none());
     for guarantee in verdict.guarantees().into_iter().filter(of_documents) {
         let key = (guarantee.id.clone(), guarantee.feature.to_owned(), guarantee.promise.to_owned());
-        let place = guarantee.scenarios.iter().find_map(|scenario| scenario.manifests.first().cloned());
-        all.push(Seen { key, found: Found::Standing(guarantee.standing), why: reasons(&guarantee), place });
+        let mut scenarios = guarantee.scenarios.clone();
+        scenarios.sort_by_key(|scenario| (scenario.outcome == Outcome::Passed, scenario.is_blocked()));
+        let place = scenarios.iter().find_map(|scenario| scenario.manifests.first().cloned());
+        let (standing, why) =
+            match bypassed.filter(|(scenario, _)| scenario.guarantee == guarantee.id && guarantee.standing != Standing::Violated) {
+                Some((_, cause)) => (Standing::Violated, vec![format!("{BLOCKED}{}", cause.text)]),
+                None => (guarantee.standing, reasons(&Guarantee { scenarios, ..guarantee })),
+            };
+        all.push(Seen { key, found: Found::Standing(standing), why, place });
     }
     all
 }
@@ -233,14 +248,13 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
 /// The first reason for which a promise does not hold.
 fn reasons(guarantee: &Guarantee<'_>) -> Vec<String> {
     let told = guarantee.scenarios.iter().filter(|scenario| scenario.outcome.standing() == guarantee.standing).find_map(|scenario| {
-        let words = match &scenario.outcome {
-            Outcome::Passed => return None,
-            Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => message,
-            Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => reason,
-        };
-        let words = scenario.cause.as_ref().map_or(words, |cause| &cause.text);
+        if scenario.outcome == Outcome::Passed {
+            return None;
+        }
+        let words = scenario.cause.as_ref().map_or(step_and_message(&scenario.outcome).1, |cause| &cause.text);
+        let blocked = if scenario.is_blocked() { BLOCKED } else { "" };
         let place = scenario.manifests.first().map(|place| format!(" ({place})")).unwrap_or_default();
-        Some(format!("{}{place}", words.lines().next().unwrap_or_default()))
+        Some(format!("{blocked}{}{place}", words.lines().next().unwrap_or_default()))
     });
     told.into_iter().collect()
 }

@@ -107,13 +107,7 @@ impl Verdict {
         if self.scenarios.iter().all(|scenario| scenario.survival.is_some()) {
             return self.exit_of_survival(&counts, strict);
         }
-        if counts.violated > 0 {
-            let named = self.named(Standing::Violated);
-            let reason = match (counts.violated, counts.guarantees) {
-                (1, 1) => format!("{named} is violated"),
-                (1, all) => format!("1 of {all} guarantees is violated: {named}"),
-                (violated, all) => format!("{violated} of {all} guarantees are violated: {named}"),
-            };
+        if let Some(reason) = self.faults() {
             return Ending::new(Exit::Violated, reason);
         }
         if counts.broken > 0 {
@@ -136,6 +130,27 @@ impl Verdict {
         }
         let of = plural(counts.guarantees, "guarantee");
         Ending::new(Exit::Conformant, format!("{} of {of} {verb}; not proven: {gaps}", counts.holds))
+    }
+
+    /// What is violated and what is blocked, in one sentence; `None` if the run found no fault.
+    fn faults(&self) -> Option<String> {
+        let (counts, blocked, named) = (self.counts(), self.blocked(), self.named(Standing::Violated));
+        let violated = match (counts.violated - blocked, counts.guarantees) {
+            (0, _) => None,
+            (1, 1) => Some(format!("{named} is violated")),
+            (1, all) => Some(format!("1 of {all} guarantees is violated: {named}")),
+            (violated, all) => Some(format!("{violated} of {all} guarantees are violated: {named}")),
+        };
+        let verb = if blocked == 1 { "is" } else { "are" };
+        let blocked = (blocked > 0).then(|| match violated {
+            Some(_) => format!("{blocked} {verb} blocked"),
+            None => {
+                let named = ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
+                format!("{} {verb} blocked by another fault: {named}", plural(blocked, "guarantee"))
+            }
+        });
+        let bypassed = self.bypassed_fault().map(|(_, cause)| cause.text.clone());
+        [violated, blocked, bypassed].into_iter().flatten().reduce(|first, next| format!("{first}; {next}"))
     }
 
     /// The guarantees that were not tried, those apart of which the manifests do not contain what they are about.
@@ -203,7 +218,7 @@ impl Verdict {
     }
 
     fn named(&self, standing: Standing) -> String {
-        ids(self.guarantees().into_iter().filter(|guarantee| guarantee.standing == standing))
+        ids(self.guarantees().into_iter().filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()))
     }
 
     /// Ids of the guarantees of which at least one scenario is not proven here.

@@ -10,7 +10,7 @@ use crate::{
         causes::{Reason, step_and_message, told as because, word},
         style::{Paint, seconds},
         survival::paint,
-        terminal::{notes, repeated, rows, sign, words},
+        terminal::{BLOCKED, notes, repeated, rows, sign, words},
     },
     verdict::{Guarantee, History, Outcome, ScenarioResult, Standing, history::State},
 };
@@ -42,6 +42,9 @@ fn sign_of_scenarios(standing: Standing, scenarios: &[&ScenarioResult]) -> Marku
         |scenario: &&ScenarioResult| scenario.survival.as_ref().is_some_and(|survival| matches!(paint(survival.fate), Paint::Bad));
     if standing == Standing::Holds && scenarios.iter().any(is_loss) {
         return html! { span.sign.odd title="writes are lost, but the manifests promise to keep none of them" { "○" } };
+    }
+    if standing == Standing::Violated && scenarios.iter().all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing) {
+        return html! { span.sign.odd title="blocked by another fault" { (BLOCKED.0) } };
     }
     sign_of(standing)
 }
@@ -120,7 +123,7 @@ fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult
                 Outcome::Skipped { .. } => p { (word(Standing::Undecided, scenario.is_absent())) ": " (because(scenario)) },
                 Outcome::Failed { .. } | Outcome::Broken { .. } => {
                     @match told_before(guarantee, scenario, page.reasons) {
-                        Some(first) => p { "for the same reason as " a href=(format!("#{}", anchor(first))) { (first.id) } },
+                        Some(first) => p { @if scenario.is_blocked() { "blocked, see " } @else { "for the same reason as " } a href=(format!("#{}", anchor(first))) { (first.id) } },
                         None => dl { @for (name, text) in rows(page.run, scenario) {
                             dt { (name) }
                             dd { @match name { "step" => (text), "because" | "it said" => pre { (text) }, _ => code { (text) } } }

@@ -98,8 +98,12 @@ fn wrong(reasons: &[Reason<'_, '_>]) -> Markup {
             h2 { "What does not hold" }
             ul { @for reason in wrong {
                 li {
-                    (guarantee::sign_of(reason.standing)) " " (links(reason))
-                    @if let [guarantee] = reason.guarantees[..] { " " (guarantee.promise) } @else { ": " (reason.text()) }
+                    (guarantee::sign_of(reason.standing)) " "
+                    @if reason.scenario.is_blocked() { (reason.text()) } @else {
+                        (links(&reason.guarantees))
+                        @if let [guarantee] = reason.guarantees[..] { " " (guarantee.promise) } @else { ": " (reason.text()) }
+                    }
+                    @if !reason.blocked.is_empty() { " (blocks " (links(&reason.blocked)) ")" }
                 }
             } }
         }
@@ -115,7 +119,7 @@ fn untried(reasons: &[Reason<'_, '_>]) -> Markup {
                 section {
                     h2 { (title) }
                     ul { @for reason in reasons {
-                        li { (links(reason)) " " @if let Outcome::Unsupported { capability, .. } = &reason.scenario.outcome { (capability) ": " } (reason.text()) }
+                        li { (links(&reason.guarantees)) " " @if let Outcome::Unsupported { capability, .. } = &reason.scenario.outcome { (capability) ": " } (reason.text()) }
                     } }
                 }
             }
@@ -199,9 +203,9 @@ fn versions(run: &Run, common: &BTreeSet<String>) -> Markup {
     }
 }
 
-fn links(reason: &Reason<'_, '_>) -> Markup {
+fn links(guarantees: &[&Guarantee<'_>]) -> Markup {
     html! {
-        @for (number, guarantee) in reason.guarantees.iter().enumerate() {
+        @for (number, guarantee) in guarantees.iter().enumerate() {
             @if number > 0 { ", " }
             a href=(format!("#{}", guarantee::anchor(guarantee))) { (guarantee.id) }
         }

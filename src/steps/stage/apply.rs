@@ -4,7 +4,7 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     steps::{
         Failure, Step,
-        stage::{Stage, obstacles::needed, servers::with_servers_asleep},
+        stage::{Stage, exporters, obstacles::needed, servers::with_servers_asleep},
     },
     target::{Applied, TargetError, WithoutProgram},
 };
@@ -42,7 +42,9 @@ impl Stage {
             Ok(_) if !self.case.is_generic() => all.extend(with_servers_asleep(&self.databases()?, objects)),
             _ => all.extend_from_slice(objects),
         }
-        let applied = loop {
+        let crashing = self.exporters_to_leave_out();
+        let mut all = exporters::without(all, &crashing);
+        let mut applied = loop {
             match target.apply(&all).await {
                 // As kubectl, which goes on with the others; without the workload there is nothing to be tried.
                 Err(TargetError::Refused { key, place, reason }) if self.case.is_generic() && key != self.redis()?.workload => {
@@ -74,6 +76,12 @@ impl Stage {
             });
             self.case.subject.remark(format!("{owner}, container {container}, is not started: {reason}"));
         }
+        for WithoutProgram { owner, container, .. } in &crashing {
+            self.case.subject.remark(format!(
+                "{owner}, container {container}, does not start and was left out to test the rest; on a cluster it keeps its pod from being ready"
+            ));
+        }
+        applied.without_program.extend(crashing);
         Ok(applied)
     }
 

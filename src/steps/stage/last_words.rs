@@ -103,9 +103,12 @@ impl Stage {
     }
 
     /// What is told of a program whose pod is of this object.
-    async fn not_started(&mut self, object: &Object, pod: &str, obstacle: &Obstacle) -> Failure {
+    pub(super) async fn not_started(&mut self, object: &Object, pod: &str, obstacle: &Obstacle) -> Failure {
         let workload = object.key();
         let (what, config) = match self.program(&workload, obstacle.ending.as_deref()) {
+            Some(_) if obstacle.ending.as_ref().is_some_and(|name| self.is_sidecar(object, name)) => {
+                (format!("a sidecar of {workload}"), None)
+            }
             Some((what, config)) => (what.to_owned(), Some(config)),
             None => (workload.to_string(), None),
         };
@@ -152,7 +155,16 @@ impl Stage {
         self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt))
     }
 
-    /// What runs in a container of the workload, by its role. Whatever else is in the pod of Redis keeps Redis from being ready.
+    /// Whether a container runs beside Redis or Sentinel, which start without it.
+    fn is_sidecar(&self, object: &Object, name: &str) -> bool {
+        let is_server =
+            self.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == object.key() && server.id.name == name));
+        !is_server
+            && Workload::of(object)
+                .is_some_and(|workload| workload.containers().any(|container| container.name() == name && !container.init))
+    }
+
+    /// What runs in a container of the workload, by its role. An init container keeps the first server of its pod from starting.
     fn program(&self, workload: &ObjectKey, container: Option<&str>) -> Option<(&'static str, Config)> {
         let roles = self.roles().ok()?;
         let redis = roles.redis.iter().map(|redis| ("Redis", &redis.server));

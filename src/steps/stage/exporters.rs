@@ -1,0 +1,82 @@
+//! Leaves out an exporter that crashes. It keeps the pods of Redis from being ready, and would hide every other fault.
+
+use crate::{
+    case::{Crash, DEPLOYS},
+    fault::key_of,
+    manifest::{Object, Workload},
+    steps::{
+        Failure, Step,
+        stage::{Stage, live::is_of},
+    },
+    target::{Manner, Obstacle, RESTARTS, WithoutProgram, hopeless},
+};
+use serde_json::{Value, json};
+
+impl Stage {
+    /// The exporters that crashed in another scenario with the same manifests. A scenario about deploying them keeps them, unless it shares
+    /// its deployment.
+    pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
+        let mut crashes = self.case.subject.crashes();
+        let keeps_them = self.case.is_tagged(DEPLOYS) && self.case.manner() != Manner::Looks;
+        crashes.retain(|crash| !keeps_them && self.set.as_ref().is_some_and(|set| set.hashes() == crash.manifests));
+        crashes.into_iter().map(|crash| crash.exporter).collect()
+    }
+
+    /// The crashes of the exporters that this scenario runs without.
+    pub(in crate::steps) fn left_out_exporters(&self) -> Vec<Crash> {
+        let mut crashes = self.case.subject.crashes();
+        crashes.retain(|crash| self.applied.as_ref().is_some_and(|applied| applied.without_program.contains(&crash.exporter)));
+        crashes
+    }
+
+    /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another attempt would leave out one that ran here.
+    pub(in crate::steps) async fn find_crashing_exporters(&mut self) -> Step<bool> {
+        if self.case.is_generic() || self.case.mutant.is_some() || self.applied.is_none() {
+            return Ok(false);
+        }
+        let (set, roles, target) = (self.set()?, self.roles()?, self.target().await?);
+        for id in roles.exporters.iter().map(|exporter| &exporter.id) {
+            let Some(object) = set.get(&id.workload).filter(|_| roles.servers().any(|server| server.id.workload == id.workload)) else {
+                continue;
+            };
+            let pods = target.list("Pod", Some(&id.workload.namespace)).await?;
+            let mut pods = pods.iter().filter(|pod| is_of(pod, &id.workload));
+            let Some((pod, obstacle)) = pods.find_map(|pod| Some((key_of(pod).name, obstacle_of(pod, &id.name)?))) else { continue };
+            let failure = self.not_started(object, &pod, &obstacle).await;
+            let Some(cause) = failure.cause().filter(|_| failure.is_violation()).cloned() else { continue };
+            let image = object.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+            let exporter =
+                WithoutProgram { owner: id.workload.clone(), container: id.name.clone(), image, reason: Some(cause.text.clone()) };
+            self.case.subject.record_crash(Crash { manifests: set.hashes(), exporter, cause, places: failure.places().to_vec() });
+        }
+        let applied = self.applied()?;
+        Ok(self.exporters_to_leave_out().iter().any(|exporter| !applied.without_program.contains(exporter)))
+    }
+
+    /// A step that needs an exporter which was left out fails by its crash; the target lacks nothing.
+    pub(in crate::steps) fn blame_exporter(&self, failure: Failure) -> Failure {
+        match self.left_out_exporters().into_iter().find(|crash| failure.lacks_program(&crash.exporter.image)) {
+            Some(Crash { cause, places, .. }) => Failure::violated(&cause.text).standing_at(places).caused_by(cause),
+            None => failure,
+        }
+    }
+}
+
+/// Why this container of a pod does not start, whatever the others do.
+fn obstacle_of(pod: &Value, container: &str) -> Option<Obstacle> {
+    let status = pod["status"]["containerStatuses"].as_array()?.iter().find(|status| status["name"] == container)?;
+    hopeless(&json!({ "status": { "containerStatuses": [status] } }), "", RESTARTS)
+}
+
+/// The objects without these containers.
+pub(super) fn without(mut objects: Vec<Object>, exporters: &[WithoutProgram]) -> Vec<Object> {
+    for exporter in exporters {
+        if let Some(object) = objects.iter_mut().find(|object| object.key() == exporter.owner)
+            && let Some(pod) = Workload::of(object).map(|workload| workload.pod_spec())
+            && let Some(Value::Array(containers)) = object.json.pointer_mut(&format!("{pod}/containers"))
+        {
+            containers.retain(|container| container["name"] != exporter.container.as_str());
+        }
+    }
+    objects
+}
