@@ -89,7 +89,13 @@ fn stand_ins_start_the_pods_and_checks_read_what_was_written() {
     report.says_once("2 objects have nothing to do with Redis and were left alone: 1 IngressRouteTCP, 1 Pod");
     report.says_once("No node of this cluster has the label pool=storage");
     report.says_once("supply it by --with FILE");
-    assert!(!report.text.contains("blog"), "{}", report.text);
+    report.says_once("Tested with our example servers, not with your images\n  BUS-12: dispatcher\n");
+    assert!(!report.text.contains("blog") && !report.text.contains("the stream of"), "{}", report.text);
+}
+
+#[test]
+fn measurements_come_with_verbose() {
+    Report::of(&[("k8s/bus.yaml", BUS)], "agentsmith --guarantee BUS-4 -v").says_once("0 are kept");
 }
 
 #[test]
@@ -98,6 +104,13 @@ fn an_invented_setting_of_redis_decides_nothing() {
     let report = Report::of(&[("k8s/bus.yaml", &BUS.replace("args: [--maxmemory, 256mb", variable))], "agentsmith --guarantee BUS-1");
     report.stands(&["undecided"]);
     report.says_once("reads SIZE, and ConfigMap agentsmith/tuning is in no file: supply it by --with FILE");
+}
+
+#[test]
+fn an_invented_address_gives_no_server_a_database_number() {
+    let report = Report::of(&[("k8s/bus.yaml", &BUS.replace("port: 8080", "port: 8002"))], "mcp --guarantee MCP-P10");
+    report.stands(&["undecided"]);
+    report.says_once("no file has the database number of Pod agentsmith/dispatcher");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::{
 /// `junit=report.xml`.
 #[derive(Debug)]
 pub(super) struct ReportFile<T: 'static> {
-    format: &'static Format<T>,
+    pub(super) format: &'static Format<T>,
     pub(super) path: PathBuf,
 }
 

@@ -68,6 +68,10 @@ pub(super) struct Verify {
     /// Format of the report on standard output.
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(FORMATS.iter().map(|format| format.name)))]
     format: String,
+
+    /// Also show what was measured for the guarantees that hold.
+    #[arg(short, long)]
+    verbose: bool,
 }
 
 /// Takes the name of an event, and lists all in help and errors.
@@ -148,10 +152,10 @@ impl Verify {
 
     fn report(&self, run: &Run, arguments: &Arguments) -> Result<(), Problem> {
         if let Some(format) = Format::named(&self.format) {
-            print(&(format.render)(run, &Style::of(&io::stdout(), arguments.color)))?;
+            print(&(format.verbose(self.verbose).render)(run, &Style::of(&io::stdout(), arguments.color)))?;
         }
         for report in &self.reports {
-            report.write(run)?;
+            ReportFile::of(report.format.verbose(self.verbose), report.path.clone()).write(run)?;
         }
         Ok(())
     }

@@ -80,10 +80,10 @@ pub async fn kill_container(target: &dyn Target, container: &ContainerRef, how: 
     target.kill(container, how).await?;
     Until::within(Duration::from_secs(30) + PROOF)
         .on(target.changes())
-        .met(format!("another process in {container} than that of {:?}", before.started), || async {
+        .met(format!("another process in {container} than that of {}", crate::time::rfc3339(before.started)), || async {
             match target.process(container).await {
                 Ok(now) if now.restarts > before.restarts || now.started > before.started => Ok(Look::Ready(())),
-                Ok(now) => Ok(Look::NotYet(format!("restarts {}, started {:?}", now.restarts, now.started))),
+                Ok(now) => Ok(Look::NotYet(format!("restarts {}, started {}", now.restarts, crate::time::rfc3339(now.started)))),
                 // Between the end and the restart there is no process: that is proof as well.
                 Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
                 Err(error) => Err(FaultError::from(error)),

@@ -67,6 +67,12 @@ impl Reason<'_, '_> {
         if self.scenario.is_blocked() { self.text() } else { format!("{}: {}", self.ids(), self.text()) }
     }
 
+    /// The first line and the others, if a scenario was skipped with lines for the config file.
+    pub(super) fn snippet(&self) -> Option<(&str, &str)> {
+        let (first, rest) = told(self.scenario).trim_end().split_once('\n').filter(|_| self.standing == Standing::Undecided)?;
+        Some((first, rest.trim_start_matches('\n')))
+    }
+
     /// Why, without what has a row of its own.
     pub(super) fn text(&self) -> String {
         harmless(told(self.scenario))

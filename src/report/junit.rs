@@ -131,7 +131,7 @@ fn case(out: &mut String, scenario: &ScenarioResult, required: &[Event]) {
             }
         }
         Outcome::Failed { step, message } => {
-            element("failure", if scenario.is_blocked() { "blocked" } else { "violated" }, message, &told(scenario, step, message))
+            element("failure", if scenario.is_blocked() { "blocked" } else { "violated" }, message, &told(scenario, step, message));
         }
         Outcome::Broken { step, message } => element("error", "broken", message, &told(scenario, step, message)),
         Outcome::Unsupported { capability, reason } => {

@@ -1,6 +1,7 @@
 //! Shows what became of a run; it knows verdicts and evidence only, and decides nothing.
 
 mod causes;
+mod caveats;
 mod change;
 mod demo;
 mod event;
@@ -94,7 +95,7 @@ pub const HTML: Format = Format { name: "html", render: html::render };
 
 /// Every format; `--report` and `--format` take their values from here.
 pub const FORMATS: &[Format] = &[
-    Format { name: "text", render: terminal::render },
+    Format { name: "text", render: |run, style| terminal::render(run, style, false) },
     Format { name: "json", render: json::render },
     Format { name: "junit", render: junit::render },
     HTML,
@@ -116,6 +117,12 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
 ];
 
 impl Format {
+    /// The same format for `--verbose`. Only text leaves anything out without it.
+    pub(crate) fn verbose(&'static self, verbose: bool) -> &'static Self {
+        const TEXT: Format = Format { name: "text", render: |run, style| terminal::render(run, style, true) };
+        if verbose && self.name == TEXT.name { &TEXT } else { self }
+    }
+
     /// The format of that name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {

@@ -3,18 +3,19 @@
 use super::{
     Run, Style,
     causes::{Reason, ids, reasons, step_and_message, told, word},
+    caveats,
     style::{Paint, harmless, plural, seconds},
     survival,
 };
-use crate::verdict::{Exit, Guarantee, Outcome, ScenarioResult, Standing};
+use crate::verdict::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     path::Path,
 };
 
-/// Most notes shown below a guarantee; all of them are in the JSON report.
-const NOTES: usize = 4;
+/// Most notes shown below a guarantee without `--verbose`; all of them are in the JSON report.
+pub(super) const NOTES: usize = 4;
 /// Columns for text where nothing limits the line.
 const WIDE: usize = 100;
 /// Columns for a promise where nothing limits the line; a longer one moves what follows it.
@@ -24,8 +25,8 @@ const TIME: usize = 10;
 /// The sign of what is blocked by another fault, and its colour.
 pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
 
-/// Writes the whole report.
-pub(super) fn render(run: &Run, style: &Style) -> String {
+/// Writes the whole report; `verbose` adds what was measured.
+pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
     let mut out = String::new();
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !survival::tells(guarantee));
@@ -33,7 +34,7 @@ pub(super) fn render(run: &Run, style: &Style) -> String {
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
     out.push_str(&survival::text(run, style));
     let columns = Columns::of(&guarantees, style);
-    let common = common_notes(&guarantees);
+    let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
     let reasons = reasons(&guarantees);
     for document in documents(&guarantees) {
         let (system, feature) = (document[0].system, document[0].feature);
@@ -41,7 +42,8 @@ pub(super) fn render(run: &Run, style: &Style) -> String {
         let (blocked, others): (Vec<_>, Vec<_>) = document.iter().partition(|guarantee| guarantee.is_blocked());
         for guarantee in others {
             line(&mut out, guarantee, &columns, style);
-            for note in packed(notes(guarantee, &common), columns.room) {
+            let shown = guarantee.scenarios.iter().copied().filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
+            for note in packed(notes(shown, &common, if verbose { usize::MAX } else { NOTES }), columns.room) {
                 let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, note), before = columns.before);
             }
         }
@@ -52,7 +54,7 @@ pub(super) fn render(run: &Run, style: &Style) -> String {
     }
     // What an interrupted run did not get to needs no explanation.
     let is_wrong = |reason: &&Reason<'_, '_>| match reason.standing {
-        Standing::Undecided => !run.verdict.interrupted && !reason.scenario.is_absent(),
+        Standing::Undecided => !run.verdict.interrupted && !reason.scenario.is_absent() && reason.snippet().is_none(),
         standing => standing > Standing::Undecided,
     };
     for reason in reasons.iter().filter(is_wrong) {
@@ -69,6 +71,15 @@ pub(super) fn render(run: &Run, style: &Style) -> String {
     untried(&mut out, "Not here: the manifests do not contain it", &absent, style);
     let unproven: Vec<_> = reasons.iter().filter(|reason| reason.standing == Standing::NotProven).collect();
     untried(&mut out, "Not proven: this target cannot try it", &unproven, style);
+    let open: Vec<_> = reasons.iter().filter(|reason| reason.snippet().is_some() && !reason.scenario.is_absent()).collect();
+    untried(&mut out, "Not proven: more information is needed", &open, style);
+    for (title, lines) in caveats::sections(&guarantees) {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
+        for (guarantees, text) in lines {
+            let ids: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.id.as_str()).collect();
+            let _ = writeln!(out, "  {}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text));
+        }
+    }
     let remarks: Vec<String> = run.verdict.remarks.iter().map(|remark| harmless(remark)).chain(common).collect();
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
@@ -179,22 +190,20 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
     scenarios.into_iter().chain(word).collect::<Vec<_>>().join(", ")
 }
 
-/// What was measured, as far as it is not common to all, and which fixtures helped.
-pub(super) fn notes(guarantee: &Guarantee<'_>, common: &BTreeSet<String>) -> Vec<String> {
+/// At most so many notes of these scenarios, without those that the report has elsewhere.
+pub(super) fn notes<'s>(scenarios: impl Iterator<Item = &'s ScenarioResult>, common: &BTreeSet<String>, most: usize) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
-    for note in guarantee.scenarios.iter().flat_map(|scenario| &scenario.notes) {
+    for note in scenarios.flat_map(|scenario| &scenario.notes) {
         let note = one_line(note);
-        if !all.contains(&note) && !common.contains(&note) {
+        if !all.contains(&note) && !common.contains(&note) && !note.starts_with(REFUTED) {
             all.push(note);
         }
     }
-    if all.len() > NOTES {
-        let more = all.len() - NOTES;
-        all.truncate(NOTES);
+    if all.len() > most {
+        let more = all.len() - most;
+        all.truncate(most);
         all.push(format!("{more} more in the evidence"));
     }
-    let fixtures: BTreeSet<&String> = guarantee.scenarios.iter().flat_map(|scenario| &scenario.fixtures).collect();
-    all.extend(fixtures.into_iter().map(|fixture| format!("with fixture {fixture}")));
     all
 }
 
@@ -294,7 +303,14 @@ fn untried(out: &mut String, title: &str, reasons: &[&Reason<'_, '_>], style: &S
             _ => String::new(),
         };
         let ids = style.paint(Paint::Strong, format!("{:width$}", reason.ids()));
-        let _ = writeln!(out, "  {ids}  {lacks}{}", indented(&format!("{}{}", harmless(&part), reason.text()), 2 + width + 2));
+        let _ = match reason.snippet() {
+            // Not indented, so that it can be pasted into a YAML file.
+            Some((first, snippet)) => writeln!(out, "  {ids}  {}\n\n{}\n", harmless(first), harmless(snippet)),
+            None => writeln!(out, "  {ids}  {lacks}{}", indented(&format!("{}{}", harmless(&part), reason.text()), 2 + width + 2)),
+        };
+    }
+    if out.ends_with("\n\n") {
+        out.pop();
     }
 }
 

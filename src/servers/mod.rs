@@ -41,7 +41,7 @@ pub fn played() -> Option<ExitCode> {
     };
     Some(ended.map_or_else(
         |error| {
-            eprintln!("{name}: {error:#}");
+            eprintln!("{name}: {}", causes(&error));
             ExitCode::FAILURE
         },
         |()| ExitCode::SUCCESS,
@@ -76,4 +76,23 @@ fn every(time: Duration) -> Interval {
 /// A variable of the environment.
 fn variable(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
+}
+
+/// An error with its causes. The Redis client gives an I/O error both as its message and as its source; it is named once.
+fn causes(error: &anyhow::Error) -> String {
+    let mut causes: Vec<String> = error.chain().map(ToString::to_string).collect();
+    causes.dedup_by(|cause, before| before.ends_with(cause.as_str()));
+    causes.join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    #[test]
+    fn a_timeout_is_named_once() {
+        let error = redis::RedisError::from(io::Error::from(io::ErrorKind::TimedOut));
+        assert_eq!(causes(&anyhow::Error::from(error).context("adding a job")), "adding a job: timed out");
+    }
 }

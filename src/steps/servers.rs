@@ -120,6 +120,7 @@ fn listed(places: &[Place]) -> String {
 /// Checks which database each server uses. Needs a table with the port of each server and its database number.
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
+    world.stage.needs_real_databases()?;
     let (servers, mut missing) = (world.stage.databases()?, None);
     for row in &rows(step)?[1..] {
         let port: u64 = row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
@@ -214,6 +215,7 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
 /// Writes 20 keys for each server, with the address, database and password from the server's own environment.
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
+    world.stage.needs_real_databases()?;
     let all: Vec<Server> = world.stage.databases()?.into_iter().filter(|server| server.database.is_some()).collect();
     if all.len() < 2 {
         let few = if all.is_empty() { "no server has" } else { "only one server has" };

@@ -46,6 +46,8 @@ impl Key {
             (_, Outcome::Passed) => return None,
             (Some(cause), _) => cause.text.clone(),
             (None, Outcome::Unsupported { capability, reason }) => format!("{capability}: {reason}"),
+            // Lines for the config file differ even if only a number does.
+            (None, Outcome::Skipped { reason }) if reason.contains('\n') => reason.clone(),
             (None, outcome) => without_names(step_and_message(outcome).1),
         };
         Some(Self { standing, text, manifests: scenario.manifests.clone() })

@@ -10,7 +10,7 @@ use crate::{
         causes::{Reason, step_and_message, told as because, word},
         style::{Paint, seconds},
         survival::paint,
-        terminal::{BLOCKED, notes, repeated, rows, sign, words},
+        terminal::{BLOCKED, NOTES, notes, repeated, rows, sign, words},
     },
     verdict::{Guarantee, History, Outcome, ScenarioResult, Standing, history::State},
 };
@@ -62,7 +62,7 @@ pub(super) fn details(page: &Page<'_>, guarantee: &Guarantee<'_>) -> Markup {
                 small { (words(guarantee)) " " (seconds(took)) }
             }
             div.body {
-                @let notes = notes(guarantee, page.common);
+                @let notes = notes(guarantee.scenarios.iter().copied(), page.common, NOTES);
                 @if !notes.is_empty() { ul { @for note in notes { li { (note) } } } }
                 @for tries in tries(guarantee) { (scenario(page, guarantee, &tries)) }
             }
@@ -120,7 +120,7 @@ fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult
             @match &scenario.outcome {
                 Outcome::Passed => {}
                 Outcome::Unsupported { capability, reason } => p { (word(Standing::NotProven, false)) ": " (capability) ": " (reason) },
-                Outcome::Skipped { .. } => p { (word(Standing::Undecided, scenario.is_absent())) ": " (because(scenario)) },
+                Outcome::Skipped { .. } => p { (word(Standing::Undecided, scenario.is_absent())) ": " (because(scenario).lines().next().unwrap_or_default()) },
                 Outcome::Failed { .. } | Outcome::Broken { .. } => {
                     @match told_before(guarantee, scenario, page.reasons) {
                         Some(first) => p { @if scenario.is_blocked() { "blocked, see " } @else { "for the same reason as " } a href=(format!("#{}", anchor(first))) { (first.id) } },

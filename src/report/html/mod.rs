@@ -7,6 +7,7 @@ mod svg;
 use super::{
     Run, Style,
     causes::{Reason, reasons},
+    caveats,
     style::{Paint, first_large, harmless, plural, seconds},
     survival,
     terminal::{common_notes, documents, nearby, paint_of},
@@ -18,8 +19,6 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// Even if a text found a way to be more than text, nothing would be loaded, run or sent.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
-/// How notes begin that contradict a document.
-const REFUTED: &str = "refuted as written: ";
 
 /// What all parts of the page are made from.
 struct Page<'a> {
@@ -61,7 +60,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
                     (survivals(run))
                     (faults(&page))
                     @for document in documents(&guarantees) { (section(&page, document)) }
-                    (refuted(&guarantees))
+                    (caveats(&guarantees))
                     (untried(&reasons))
                 }
                 footer { (repeated(run)) (versions(run, &common)) }
@@ -101,7 +100,8 @@ fn wrong(reasons: &[Reason<'_, '_>]) -> Markup {
                     (guarantee::sign_of(reason.standing)) " "
                     @if reason.scenario.is_blocked() { (reason.text()) } @else {
                         (links(&reason.guarantees))
-                        @if let [guarantee] = reason.guarantees[..] { " " (guarantee.promise) } @else { ": " (reason.text()) }
+                        @if let Some((first, snippet)) = reason.snippet() { ": " (first) pre { (snippet) } }
+                        @else if let [guarantee] = reason.guarantees[..] { " " (guarantee.promise) } @else { ": " (reason.text()) }
                     }
                     @if !reason.blocked.is_empty() { " (blocks " (links(&reason.blocked)) ")" }
                 }
@@ -157,20 +157,13 @@ fn faults(page: &Page<'_>) -> Markup {
     }
 }
 
-/// What documents say and Redis contradicts.
-fn refuted(guarantees: &[Guarantee<'_>]) -> Markup {
-    let said = |guarantee: &&Guarantee<'_>| {
-        let notes = guarantee.scenarios.iter().flat_map(|scenario| &scenario.notes);
-        notes.filter_map(|note| note.strip_prefix(REFUTED)).map(ToOwned::to_owned).collect::<BTreeSet<String>>()
-    };
-    let refuted: Vec<_> = guarantees.iter().map(|guarantee| (guarantee, said(&guarantee))).filter(|(_, said)| !said.is_empty()).collect();
+/// Refuted claims, and the verdicts that are about our example servers.
+fn caveats(guarantees: &[Guarantee<'_>]) -> Markup {
     html! {
-        @if !refuted.is_empty() {
+        @for (title, lines) in caveats::sections(guarantees) {
             section {
-                h2 { "Where the document is wrong" }
-                ul { @for (guarantee, said) in refuted { @for said in said {
-                    li { a href=(format!("#{}", guarantee::anchor(guarantee))) { (guarantee.id) } " " (said) }
-                } } }
+                h2 { (title) }
+                ul { @for (guarantees, text) in lines { li { (links(&guarantees)) " " (text) } } }
             }
         }
     }

@@ -8,6 +8,7 @@ use super::{
     settings::Settings,
     statistics::Statistics,
 };
+use crate::servers::causes;
 use anyhow::Context as _;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use std::{
@@ -70,7 +71,7 @@ impl Cache {
             Ok(text) => Some(text),
             // Somebody else's, or damaged: it is replaced by what is put there next.
             Err(error) => {
-                eprintln!("{}", serde_json::json!({ "key": self.key(thing), "unreadable": format!("{error:#}") }));
+                eprintln!("{}", serde_json::json!({ "key": self.key(thing), "unreadable": causes(&error) }));
                 None
             }
         }

@@ -1,7 +1,7 @@
 //! The connection to the master: found by asking, given up when it breaks or hangs, and made anew in the background.
 
 use super::connection_string::Servers;
-use crate::servers::every;
+use crate::servers::{causes, every};
 use anyhow::{Context as _, anyhow, bail};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo as _, RedisConnectionInfo,
@@ -113,16 +113,13 @@ impl Master {
                 }
                 Err(error) => {
                     state.told.last_failure_ms = Some(began.elapsed().as_millis());
-                    state.told.reason = Some(format!("{error:#}"));
+                    state.told.reason = Some(causes(&error));
                     if !has_been_there && state.told.attempts == self.servers.connect_retry {
                         if self.servers.abort_on_connect_fail {
                             return error;
                         }
                         state.told.gave_up_after = state.told.attempts;
-                        println!(
-                            "{}",
-                            serde_json::json!({ "redis": "away", "attempts": state.told.attempts, "reason": format!("{error:#}") })
-                        );
+                        println!("{}", serde_json::json!({ "redis": "away", "attempts": state.told.attempts, "reason": causes(&error) }));
                     }
                 }
             }
@@ -148,7 +145,7 @@ async fn find(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnection> {
     while let Some(found) = asked.join_next().await {
         match found? {
             Ok(connection) => return Ok(connection),
-            Err(error) => reasons.push(format!("{error:#}")),
+            Err(error) => reasons.push(causes(&error)),
         }
     }
     bail!(reasons.join("; "))

@@ -1,7 +1,7 @@
 //! Jobs: what state each is in, and what moves it on.
 
 use super::bus::Bus;
-use crate::servers::every;
+use crate::servers::{causes, every};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,
@@ -118,7 +118,7 @@ impl Jobs {
             match ask().await {
                 Ok(true) => return true,
                 Ok(false) => self.becomes(id, State::Lost),
-                Err(error) => eprintln!("{}", serde_json::json!({ "job": id, "redis": format!("{error:#}") })),
+                Err(error) => eprintln!("{}", serde_json::json!({ "job": id, "redis": causes(&error) })),
             }
             if self.get(id).is_none_or(|job| matches!(job.state, State::Done | State::Lost)) {
                 return false;
@@ -137,7 +137,7 @@ pub(crate) async fn watch(jobs: Arc<Jobs>) {
                 // A job that ended between the list and the look has no stream either, and is not running any more.
                 Ok(false) if jobs.get(&job.id).is_some_and(|job| job.state == State::Running) => jobs.becomes(&job.id, State::Lost),
                 Ok(_) => {}
-                Err(error) => eprintln!("{}", serde_json::json!({ "job": job.id, "redis": format!("{error:#}") })),
+                Err(error) => eprintln!("{}", serde_json::json!({ "job": job.id, "redis": causes(&error) })),
             }
         }
     }

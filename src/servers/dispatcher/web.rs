@@ -1,6 +1,7 @@
 //! The dispatcher's HTTP interface.
 
 use super::jobs::{Job, Jobs};
+use crate::servers::causes;
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -37,7 +38,7 @@ async fn ready(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) {
 async fn submit(State(jobs): State<Arc<Jobs>>, Json(wanted): Json<Wanted>) -> Result<(StatusCode, Json<Job>), (StatusCode, String)> {
     match jobs.submit(wanted.steps, Duration::from_millis(wanted.duration_ms)).await {
         Ok(job) => Ok((StatusCode::CREATED, Json(job))),
-        Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}"))),
+        Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, causes(&error))),
     }
 }
 

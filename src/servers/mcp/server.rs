@@ -1,6 +1,7 @@
 //! The tools of a server with tenants, over MCP.
 
 use super::{faces::Face, tenants::Tenants};
+use crate::servers::causes;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
     handler::server::tool::schema_for_input,
@@ -59,7 +60,7 @@ pub(crate) fn unknown(name: &str) -> ErrorData {
 pub(crate) fn told(result: anyhow::Result<Value>) -> CallToolResponse {
     match result {
         Ok(value) => CallToolResult::structured(value).into(),
-        Err(error) => CallToolResult::error(vec![ContentBlock::text(format!("{error:#}"))]).into(),
+        Err(error) => CallToolResult::error(vec![ContentBlock::text(causes(&error))]).into(),
     }
 }
 

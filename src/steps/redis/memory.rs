@@ -263,8 +263,9 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     if pressure.torn > 0 {
         return Err(Failure::violated(format!("{} streams have lost some of their entries", pressure.torn)));
     }
-    let note = format!("refuted as written: {} whole streams were evicted, no single entry", pressure.evicted);
+    let note = format!("{} whole streams were evicted", pressure.evicted);
     world.stage.note(note);
+    world.stage.note(format!("{}Redis evicts whole streams, never their old entries", crate::verdict::REFUTED));
     Ok(())
 }
 

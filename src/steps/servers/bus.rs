@@ -24,6 +24,9 @@ const OFFERED: Limits = Limits { connect_ms: 5000, answer_ms: 10_000 };
 /// Steps and milliseconds of a job that is done as soon as it is taken.
 const SHORT: (u32, u64) = (4, 200);
 
+/// The document gives the dispatcher no API, so another one than ours violates nothing.
+const OTHER_API: &str = "jobs can only be submitted through the HTTP API of the example dispatcher";
+
 /// A job that an earlier step submitted.
 #[derive(Clone, Debug)]
 pub(in crate::steps) struct Job {
@@ -74,25 +77,23 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
             let ready = pods.iter().filter(of_it).any(|pod| holds(pod, "Ready"));
             Ok(if ready { Look::Ready(()) } else { Look::NotYet(format!("{} pods, none of them ready", pods.len())) })
         });
-    world.stage.while_these_start(programs(), ready).await?;
+    let is_example = world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == workload);
+    let misfit = is_example.then(|| format!("the example dispatcher may not fit the command, ports and probes of {workload}"));
+    world.stage.while_these_start(programs(), ready).await.map_err(|failure| failure.unless(misfit))?;
     // Ready is not yet reachable: its Service learns of it a moment later.
     let client = world.client().await?;
     let request = HttpRequest { method: "GET".into(), url: format!("{base}/jobs"), ..HttpRequest::default() };
     let answer = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("{workload} to answer"), || async {
         Ok(match client.http(&request).await? {
             Ok(answer) if answer.status == 200 => Look::Ready(()),
-            // The document gives the dispatcher no API, so another one breaks no guarantee.
             Ok(answer) if answer.status < 500 => {
-                return Err(Failure::skipped(format!(
-                    "{workload} answers GET /jobs with status {}: jobs can only be submitted through the API of the example dispatcher",
-                    answer.status
-                )));
+                return Err(Failure::skipped(format!("{OTHER_API}; GET /jobs has status {}", answer.status)));
             }
             Ok(answer) => Look::NotYet(format!("status {}", answer.status)),
             Err(reason) => Look::NotYet(reason),
         })
     });
-    world.stage.while_these_start(programs(), answer).await
+    world.stage.while_these_start(programs(), async { answer.await.map_err(|failure| failure.unless(Some(OTHER_API.into()))) }).await
 }
 
 /// Offers a job to the dispatcher; the inner error is in which words it did not take it.
@@ -103,6 +104,9 @@ async fn offer(client: &Client, base: &str, (steps, milliseconds): (u32, u64), l
         Err(reason) => return Ok(Err(format!("the dispatcher does not take a job: {reason}"))),
     };
     let told = String::from_utf8_lossy(&answer.body);
+    if matches!(answer.status, 400..=405 | 415 | 422) {
+        return Err(Failure::skipped(format!("{OTHER_API}; POST /jobs has status {}", answer.status)));
+    }
     if !(200..300).contains(&answer.status) {
         return Ok(Err(format!("the dispatcher refuses a job with {}: {told}", answer.status)));
     }
@@ -316,6 +320,6 @@ async fn its_stream_is_gone(world: &mut World) -> Step {
     let endpoint = world.stage.endpoint(0).await?;
     match world.command(&endpoint, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),
-        found => Err(Failure::violated(format!("the job is done and EXISTS {} answers {found:?}", job.stream))),
+        _ => Err(Failure::violated(format!("the job is done and the stream {} still exists", job.stream))),
     }
 }

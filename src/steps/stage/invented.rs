@@ -2,7 +2,13 @@
 
 use crate::{
     manifest::{ObjectKey, Roles, Workload, json::map, roles::Variable},
-    steps::{Failure, Step, stage::Stage},
+    steps::{
+        Failure, Step,
+        stage::{
+            Stage,
+            servers::{SERVERS, variable},
+        },
+    },
 };
 
 /// Words in the names of credentials.
@@ -65,6 +71,21 @@ impl Stage {
             has_any(name, &["REDIS"]) && !has_any(name, &CREDENTIALS) && !has_any(name, &ADDRESSES)
         })?;
         self.doubt_settings_of(application)
+    }
+
+    /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap that no file holds.
+    pub(in crate::steps) fn needs_real_databases(&self) -> Step {
+        let written = self.written()?;
+        for server in self.databases()?.iter().filter(|server| SERVERS.iter().any(|(_, port, _)| server.ports.contains(port))) {
+            let key = server.workload.key();
+            let is_written = |workload| ["REDIS_DB", "REDIS_URL"].iter().any(|name| variable(&written, &workload, name).is_some());
+            if !Workload::of(&server.workload).is_some_and(is_written)
+                && let Some(source) = written.missing_for([key.clone()]).iter().find(|key| key.kind != "PersistentVolumeClaim")
+            {
+                return Err(Failure::absent(format!("no file has the database number of {key}; {}", supply(source))));
+            }
+        }
+        Ok(())
     }
 
     /// A workload that runs without its ConfigMap may fail for that reason.

@@ -109,7 +109,7 @@ impl Connection {
                 ("INFO", Value::Error(text)) if text.starts_with("NOPERM") => {}
                 (_, Value::Error(text)) => return Err(Lost::NotSent(text)),
                 ("AUTH" | "SELECT", Value::Status(_)) => {}
-                (name, other) => return Err(Lost::Unknown(format!("{name} was answered by {other:?}: this is not Redis"))),
+                (name, other) => return Err(Lost::Unknown(format!("{name} was answered by {}: this is not Redis", other.to_json()))),
             }
         }
         Ok(())

@@ -1,7 +1,6 @@
 //! Who is master, as Sentinels say: the way of Redis' guide for clients, only that nobody is waited for long before the next one is asked.
 
 use super::{
-    answer_of,
     connection::{Connection, Lost},
     wire::{Address, Limits, Sentinels, Value},
 };
@@ -45,21 +44,26 @@ pub(super) async fn master(sentinels: &Sentinels, limits: Limits) -> Result<(Str
 async fn named_by(sentinels: &Sentinels, (host, port): &(String, u16), limits: Limits) -> Result<(String, u16), String> {
     let (password, tls) = (sentinels.password.clone(), sentinels.tls.clone());
     let address = Address { host: host.clone(), port: *port, db: 0, username: None, password, tls, sentinels: None };
-    let told = |answer: &dyn std::fmt::Debug| format!("{host}:{port} {answer:?}");
+    let told = |answer: &dyn std::fmt::Display| format!("{host}:{port} {answer}");
     // Boxed, since a connection may ask Sentinels, and this is one.
-    let mut connection = Box::pin(Connection::open(&address, limits)).await.map_err(|lost| told(&answer_of(Err(lost))))?;
-    let answer = connection.command(&["SENTINEL", "get-master-addr-by-name", &sentinels.master]).await.map_err(|lost| told(&lost))?;
+    let mut connection = Box::pin(Connection::open(&address, limits)).await.map_err(|lost| told(&String::from(lost)))?;
+    let answer =
+        connection.command(&["SENTINEL", "get-master-addr-by-name", &sentinels.master]).await.map_err(|lost| told(&String::from(lost)))?;
     let named = match answer.array() {
         Some([host, port]) => host.text().zip(port.text().and_then(|port| port.parse().ok())),
         _ => None,
     };
-    named.ok_or_else(|| told(&answer))
+    named.ok_or_else(|| told(&answer.to_json()))
 }
 
 /// A Sentinel may name a master that is none yet, or none any more.
 pub(super) async fn is_master(connection: &mut Connection) -> Result<(), Lost> {
     match connection.command(&["ROLE"]).await {
         Ok(Value::Array(role)) if role.first().and_then(Value::text).as_deref() == Some("master") => Ok(()),
-        other => Err(Lost::NotSent(format!("{} is not the master that the Sentinels call it: {other:?}", connection.peer))),
+        other => Err(Lost::NotSent(format!(
+            "{} is not the master that the Sentinels call it: {}",
+            connection.peer,
+            other.map_or_else(String::from, |role| role.to_json().to_string())
+        ))),
     }
 }

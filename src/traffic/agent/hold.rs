@@ -52,7 +52,7 @@ impl From<Lost> for Refused {
 async fn ask(deaf: &mut Connection, watcher: &mut Connection, bytes: u64, held: &mut u64) -> Result<(), Refused> {
     let id = match deaf.command(&["CLIENT", "ID"]).await? {
         Value::Int(id) => id.to_string(),
-        other => return Err(Refused::ByRedis(format!("CLIENT ID was answered by {other:?}"))),
+        other => return Err(Refused::ByRedis(format!("CLIENT ID was answered by {}", other.to_json()))),
     };
     // What is asked for comes back: no key that could be evicted, and no script, whose garbage would be memory of the server as well.
     let mut command = Vec::new();
@@ -70,7 +70,7 @@ async fn ask(deaf: &mut Connection, watcher: &mut Connection, bytes: u64, held: 
 async fn kept(watcher: &mut Connection, id: &str) -> Result<u64, Refused> {
     let list = match watcher.command(&["CLIENT", "LIST", "ID", id]).await? {
         Value::Bytes(list) => list.text(),
-        other => return Err(Refused::ByRedis(format!("CLIENT LIST was answered by {other:?}"))),
+        other => return Err(Refused::ByRedis(format!("CLIENT LIST was answered by {}", other.to_json()))),
     };
     let omem = list.split_whitespace().find_map(|field| field.strip_prefix("omem=")).and_then(|omem| omem.parse().ok());
     omem.ok_or_else(|| Refused::Broken("Redis has closed the connection".into()))

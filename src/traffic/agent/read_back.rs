@@ -104,7 +104,7 @@ fn string(value: Option<Value>) -> Result<There, String> {
         Some(Value::Bytes(bytes)) => Ok(There::String { content: Content::of(&bytes.0) }),
         // It was there a moment ago: it expired, or was evicted or deleted in between.
         Some(Value::Nil) => Ok(There::Nothing),
-        other => Err(format!("GET was answered by {other:?}")),
+        other => Err(format!("GET was answered by {}", other.unwrap_or(Value::Nil).to_json())),
     }
 }
 
@@ -153,7 +153,7 @@ async fn array(connection: &mut Connection, command: &[&str]) -> Result<Vec<Valu
 }
 
 fn unread(command: &[&str], reply: &Value) -> String {
-    format!("{} was answered by {reply:?}", command.join(" "))
+    format!("{} was answered by {}", command.join(" "), reply.to_json())
 }
 
 /// The first element of an entry is its id.
