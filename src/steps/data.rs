@@ -174,7 +174,7 @@ impl World {
 
     /// Lets clients write so many writes, all of which are then in the ledger.
     async fn write(&mut self, workload: Workload) -> Step {
-        self.have_met().await?;
+        self.master_takes_writes().await?;
         let endpoint = self.stage.endpoint(0).await?;
         self.written(&endpoint, workload).await.map(drop)
     }
@@ -221,7 +221,7 @@ impl World {
 
     /// Lets clients write until the ledger is asked for.
     async fn keep_writing(&mut self, workload: Workload) -> Step {
-        self.have_met().await?;
+        self.master_takes_writes().await?;
         let endpoint = self.stage.endpoint(0).await?;
         let client = self.client().await?;
         let writing = client.write(&endpoint, workload).await?;

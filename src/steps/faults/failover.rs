@@ -180,18 +180,22 @@ async fn another_is_master(world: &mut World) -> Step {
         format!("most Sentinels to name another master than {old}"),
         || async {
             let seen = group.look().await?;
-            if let Some(new) = successor(&seen, &old) {
-                return Ok(Look::Ready(new.clone()));
-            }
-            let Some(same) = seen.masters().find(|member| member.name == old) else { return Ok(Look::NotYet(seen.to_string())) };
-            if back.get().is_none()
+            let same = seen.masters().find(|member| member.name == old);
+            if let Some(same) = same.filter(|_| back.get().is_none())
                 && client.command(&same.endpoint, &["PING"]).await?.run_id.is_some_and(|run_id| !ended.contains(&run_id))
             {
                 back.set(Some(began.elapsed()));
             }
+            if let Some(new) = successor(&seen, &old) {
+                return Ok(Look::Ready(new.clone()));
+            }
+            let Some(same) = same else { return Ok(Look::NotYet(seen.to_string())) };
             // The Sentinels have missed nothing, and by now they would have acted.
-            let was_missed = back.get().is_none_or(|back| back >= down_after);
-            let stays = !was_missed && began.elapsed() > down_after + ELECTION && seen.votes(same) > seen.sentinels.len() / 2;
+            let was_missed = back.get().is_none_or(|back| back >= down_after + ELECTION);
+            // They may still be calling its old address, and start a failover although it is back.
+            let is_calm = back.get().is_some_and(|back| began.elapsed() > back + down_after + ELECTION)
+                && seen.views().all(|(_, view)| view.flags() == "master");
+            let stays = !was_missed && is_calm && seen.votes(same) > seen.sentinels.len() / 2;
             Ok(if stays { Look::Ready(same.clone()) } else { Look::NotYet(seen.to_string()) })
         },
     );
@@ -199,6 +203,14 @@ async fn another_is_master(world: &mut World) -> Step {
         Ok(new) => new,
         Err(late) => return Err(world.unless_a_sentinel_stood_still(late.pointing_to(Some(place))).await),
     };
+    if new.name != old
+        && let Some(restarted) = group.redis().await?.into_iter().find(|member| member.name == old && back.get().is_some())
+    {
+        // What its second process acknowledged is still the old master's, not the new one's.
+        let run_id = client.command(&restarted.endpoint, &["PING"]).await?.run_id;
+        world.fault.failover()?.run_ids.extend(run_id);
+        world.stage.note(format!("{old} restarted as master and was then replaced; its last writes may be lost"));
+    }
     // What is said of Redis from now on means any of them.
     world.stage.spoken_of = None;
     world.fault.successor = Some(new.endpoint);

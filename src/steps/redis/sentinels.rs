@@ -9,7 +9,7 @@ use crate::{
         },
         stage::address::NO_SENTINEL,
     },
-    traffic::{Answer, Client, Endpoint, Ledger},
+    traffic::{Answer, Client, Endpoint, Ledger, NOBODYS},
     wait::{Look, Until},
 };
 use cucumber::{given, then};
@@ -29,6 +29,21 @@ impl World {
     pub(in crate::steps) async fn settled(&mut self) -> Step<Members> {
         let down_after = Duration::from_millis(self.stage.monitor()?.down_after);
         self.agree_within(self.stage.start_limit()? + down_after + SEARCH, u64::ge).await
+    }
+
+    /// Waits, before the first fault, until the master has the replicas that it needs for writes. Pods may be ready earlier.
+    pub(in crate::steps) async fn master_takes_writes(&mut self) -> Step {
+        if self.fault.began.is_some() || self.stage.roles()?.sentinels.is_empty() {
+            return Ok(());
+        }
+        let (endpoint, client) = (self.stage.endpoint(0).await?, self.client().await?);
+        let poll = || async {
+            Ok(match client.command(&endpoint, &["UNLINK", NOBODYS]).await?.answer {
+                Answer::Refused(reason) if reason.starts_with("NOREPLICAS") => Look::NotYet(reason),
+                _ => Look::Ready(()),
+            })
+        };
+        Until::within(self.stage.patience()).every(Duration::from_millis(100)).met("the master to accept writes", poll).await
     }
 
     /// Waits, before the first fault, until the members of a set with Sentinels know each other: a master that is lost earlier is replaced
@@ -202,20 +217,44 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
 /// Reads the version of every running Redis and compares it with this one, such as `7.2`.
 #[then(expr = "every Redis has version {string} or later")]
 async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
-    let group = world.group().await?;
+    let (group, id) = (world.group().await?, world.stage.redis()?.role.server.id);
+    let image = world.stage.redis_object()?.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+    // A program of this machine may run in place of the image, with another version.
+    let stands_in = id.image.base() == "redis" && !world.stage.applied()?.pulled.contains(&image);
+    if let Some(tag) = id.image.tag.filter(|tag| stands_in && is_before(tag, &wanted)) {
+        return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
+    }
+    let doubt = stands_in.then(|| format!("{image} was not pulled, so its version is unknown"));
     for member in group.redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| told_by(info, "redis_version"));
         let version = version.ok_or_else(|| Failure::broken(format!("{} does not tell its version", member.name)))?.to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");
-            return Err(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place));
+            return Err(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).unless(doubt));
         }
         world.stage.note(format!("Redis {version}"));
     }
     Ok(())
 }
 
+/// Whether every version that the tag can mean is older: `7` means the latest 7.x.
+fn is_before(tag: &str, wanted: &str) -> bool {
+    let tag = numbers(tag.split('-').next().unwrap_or_default());
+    tag.iter().lt(numbers(wanted).iter().take(tag.len()))
+}
+
 fn numbers(version: &str) -> Vec<u64> {
     version.split('.').map_while(|part| part.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_is_too_old_only_if_all_its_versions_are() {
+        assert!(["6", "6.2-alpine", "7.0-alpine3.20", "7.0.15"].iter().all(|tag| is_before(tag, "7.2")));
+        assert!(!["7-alpine", "7.2", "7.2.4", "8", "alpine"].iter().any(|tag| is_before(tag, "7.2")));
+    }
 }

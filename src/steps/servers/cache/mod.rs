@@ -153,7 +153,7 @@ impl World {
                 .filter(|container| container.name() == id.name)
                 .find_map(|container| container.ports().first().copied());
             let port =
-                port.ok_or_else(|| Failure::violated_at(id.place.clone(), format!("{} has no port at which it answers", id.workload)))?;
+                port.ok_or_else(|| Failure::skipped(format!("{} has no port through which a scenario could drive it", id.workload)))?;
             let wanted = usize::try_from(workload.replicas().unwrap_or(1)).unwrap_or(usize::MAX);
             let ready = Until::within(self.stage.patience()).on(target.changes()).met::<_, Failure, _>(
                 format!("{wanted} ready pods of {}", id.workload),
