@@ -76,26 +76,32 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
 
 /// Connects without a password and with a wrong one. Each Redis must refuse both.
 #[then("every Redis refuses clients without the password")]
-pub(in crate::steps) async fn every_redis_refuses(world: &mut World) -> Step {
-    let client = world.client().await?;
-    for member in world.everybody().await?.every_redis().await? {
-        for (given, password, refusal) in
-            [("without a password", None, "NOAUTH"), ("with a wrong password", Some("of nobody"), "WRONGPASS")]
-        {
-            let stranger = Endpoint { username: None, password: password.map(Secret::from), ..member.endpoint.clone() };
-            for command in [["GET", "any"].as_slice(), &["CONFIG", "GET", "requirepass"]] {
-                match client.command(&stranger, command).await?.answer {
-                    Answer::Refused(reason) if reason.contains(refusal) => {}
-                    Answer::Unknown(reason) => return Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
-                    Answer::Value(_) | Answer::Refused(_) => {
-                        let failure = Failure::violated(format!("{} answers {} {given}", member.name, command[0]));
-                        return Err(failure.pointing_to(world.stage.place_of_setting(&["requirepass"])));
+async fn every_redis_refuses(world: &mut World) -> Step {
+    world.password_is_required().await
+}
+
+impl World {
+    pub(in crate::steps) async fn password_is_required(&mut self) -> Step {
+        let client = self.client().await?;
+        for member in self.everybody().await?.every_redis().await? {
+            for (given, password, refusal) in
+                [("without a password", None, "NOAUTH"), ("with a wrong password", Some("of nobody"), "WRONGPASS")]
+            {
+                let stranger = Endpoint { username: None, password: password.map(Secret::from), ..member.endpoint.clone() };
+                for command in [["GET", "any"].as_slice(), &["CONFIG", "GET", "requirepass"]] {
+                    match client.command(&stranger, command).await?.answer {
+                        Answer::Refused(reason) if reason.contains(refusal) => {}
+                        Answer::Unknown(reason) => return Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
+                        Answer::Value(_) | Answer::Refused(_) => {
+                            let failure = Failure::violated(format!("{} answers {} {given}", member.name, command[0]));
+                            return Err(failure.pointing_to(self.stage.place_of_setting(&["requirepass"])));
+                        }
                     }
                 }
             }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 /// The password must be a Secret that is mounted as a private file, and no readable copy of it may exist in the container.

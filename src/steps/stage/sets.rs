@@ -123,7 +123,9 @@ impl Stage {
             path = shared;
         }
         let text = tokio::fs::read_to_string(&path).await.map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => Failure::absent(format!("the manifests have no file {name}")),
+            std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
+                Failure::absent(format!("the manifests have no file {name}"))
+            }
             _ => Failure::violated(format!("the document names {name}, and {} cannot be read: {error}", path.display())),
         })?;
         // A copy is changed already.

@@ -1,7 +1,7 @@
 //! Confirms that a derived variant took effect. Until then a failure may be the fault of our change, and is no violation.
 
 use super::{APPENDFSYNC_ALWAYS, NO_PERSISTENCE, SINGLE};
-use crate::steps::{Failure, Step, World, access::passwords::every_redis_refuses, stage::Stage};
+use crate::steps::{Failure, Step, World, stage::Stage};
 
 /// What the program added to the user's manifests in this scenario.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ impl World {
     /// Checks a derived variant once Redis is ready.
     pub(in crate::steps) async fn confirm_variant(&mut self) -> Step {
         match self.stage.derived.unconfirmed.as_deref() {
-            Some("password") => every_redis_refuses(self).await?,
+            Some("password") => self.password_is_required().await?,
             Some("single") => self.confirm_settings(SINGLE).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,
             // The remaining steps test the change itself, so the doubt stays.
