@@ -136,7 +136,7 @@ impl Runner {
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
-        let again = matches!(outcome, Outcome::Failed { .. }) && world.has_crashing_exporter().await && !is_last;
+        let again = failure.is_some() && world.has_crashing_exporter().await && !is_last;
         world.gather().await;
         let stays = !again && self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
         let outcome = if stays { outcome } else { world.leave(outcome).await };

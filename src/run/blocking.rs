@@ -2,7 +2,7 @@
 
 use crate::{
     case::{Case, DEPLOYS, METRICS},
-    verdict::{Outcome, ScenarioResult},
+    verdict::{Outcome, ScenarioResult, step_and_message, without_names},
 };
 use cucumber::gherkin::StepType;
 
@@ -11,6 +11,7 @@ const BASE: [&str; 2] = ["Redis runs from the manifests", "the manifests"];
 
 /// Marks the results that are blocked. Each result belongs to the case with the same index.
 pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
+    lift_doubts(cases, results);
     let failed =
         || cases.iter().zip(results.iter()).enumerate().filter(|(_, (_, result))| matches!(result.outcome, Outcome::Failed { .. }));
     let is_blocked = |case: &Case, result: &ScenarioResult| {
@@ -29,6 +30,27 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
     let blocked: Vec<usize> = failed().filter(|(_, (case, result))| is_blocked(case, result)).map(|(index, _)| index).collect();
     for index in blocked {
         results[index].block();
+    }
+}
+
+/// A derived variant that does not start is skipped, because our change may be the cause. It is not if the unchanged manifests fail alike.
+fn lift_doubts(cases: &[Case], results: &mut [ScenarioResult]) {
+    for (index, case) in cases.iter().enumerate().filter(|(_, case)| !case.is_generic() && case.mutant.is_none()) {
+        let base = &results[index];
+        if !matches!(base.outcome, Outcome::Failed { .. }) || !failed_setup(case, base).is_some_and(|step| BASE.contains(&step)) {
+            continue;
+        }
+        let base = base.clone();
+        let message = step_and_message(&base.outcome).1;
+        let fault = without_names(base.cause.as_ref().map_or(message, |cause| &cause.text));
+        for result in results.iter_mut().filter(|result| result.system == base.system) {
+            if let (Outcome::Skipped { reason }, Some(step)) = (&result.outcome, result.steps.last())
+                && without_names(reason).contains(&fault)
+            {
+                result.outcome = Outcome::Failed { step: step.text.clone(), message: message.to_owned() };
+                (result.cause, result.manifests) = (base.cause.clone(), base.manifests.clone());
+            }
+        }
     }
 }
 
@@ -52,6 +74,16 @@ mod tests {
         let mut result = ScenarioResult::sample(&case.guarantee, Outcome::Failed { step: text.into(), message: message.into() });
         result.steps.push(StepResult { text: text.into(), took: Duration::ZERO });
         (Case { scenario, ..case }, result)
+    }
+
+    #[test]
+    fn a_derived_variant_is_not_blamed_for_a_fault_of_the_manifests() {
+        let (cases, mut results): (Vec<_>, Vec<_>) =
+            (0..3).map(|number| failed(number, "", StepType::Given, BASE[0], "0 of 3 ready")).unzip();
+        results[1].outcome = Outcome::Skipped { reason: "the variant does not work; 0 of 5 ready".into() };
+        results[2].outcome = Outcome::Skipped { reason: "the variant does not work; no certificate".into() };
+        mark(&cases, &mut results);
+        assert_eq!(results.iter().map(ScenarioResult::is_blocked).collect::<Vec<_>>(), [true, true, false]);
     }
 
     #[test]

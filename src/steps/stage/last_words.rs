@@ -218,7 +218,11 @@ fn repeated_miss(log: &str) -> Option<&str> {
 
 /// The lines that tell why a program ended: from the error on, if Redis names one, else the last ones.
 fn end_of(log: &str) -> Vec<String> {
-    let lines: Vec<&str> = log.lines().map(without_time).filter(|line| !line.is_empty()).collect();
+    let mut lines: Vec<&str> = log.lines().map(without_time).filter(|line| !line.is_empty()).collect();
+    // A Go program, such as the exporter, prints its whole help after the wrong flag.
+    if let Some(help @ 1..) = lines.iter().rposition(|line| line.starts_with("Usage of ")) {
+        lines.truncate(help);
+    }
     let error = lines.iter().rposition(|line| line.starts_with("*** FATAL"));
     let last = lines.len().saturating_sub(LAST_WORDS);
     lines[error.unwrap_or(last)..].iter().take(LAST_WORDS).map(|line| (*line).to_owned()).collect()
@@ -317,6 +321,7 @@ spec:
         let log = "7:X 21 Dec 2026 07:36:00.123 # Sentinel started\n\n*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\nReading the configuration file, at line 4\n";
         assert_eq!(end_of(log), ["*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***", "Reading the configuration file, at line 4"]);
         assert_eq!(end_of("7:X 21 Dec 2026 07:36:00.123 # Can't open  the log\n"), ["Can't open  the log"]);
+        assert_eq!(end_of("unknown flag: -x\nUsage of /redis_exporter:\n  -version\n"), ["unknown flag: -x"]);
     }
 
     #[test]
