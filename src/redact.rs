@@ -1,16 +1,21 @@
 //! Takes secrets out of everything that is written down: as they are, in base64, percent-encoded and escaped for JSON.
 
+mod names;
 mod ordinary;
+mod passwords;
 mod quoted;
+mod syntax;
 
 use base64::{Engine as _, engine::general_purpose as alphabets};
 use ordinary::Ordinary;
+use passwords::Search;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 use std::{
     borrow::Cow,
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     fmt::Write as _,
+    hash::BuildHasher as _,
     sync::{Arc, OnceLock, PoisonError, RwLock},
 };
 
@@ -29,6 +34,8 @@ pub struct Redactor {
 struct Known {
     secrets: BTreeSet<Vec<u8>>,
     ordinary: Ordinary,
+    /// Hashes of the sets of objects that were searched: most scenarios bring the same ones.
+    searched: HashSet<u64>,
     /// Made when something is to be written, and anew when there is more to know.
     patterns: OnceLock<Patterns>,
 }
@@ -53,48 +60,39 @@ impl Redactor {
         }
     }
 
-    /// Learns what a Secret object holds, and which words other objects use. Addresses without a password in them are not secret, whatever
-    /// holds them.
+    /// Learns the secrets of one object, as [`Self::objects`] does.
     pub fn object(&self, object: &Value) {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        let learned = known.ordinary.learn(object);
-        if learned.iter().any(|word| known.secrets.contains(word.as_bytes())) {
-            known.patterns = OnceLock::new();
-        }
-        drop(known);
-        for item in object["items"].as_array().into_iter().flatten() {
-            self.object(item);
-        }
-        if !object["metadata"]["labels"]["com.docker.compose.service"].is_null() {
-            self.variables(object);
-        }
-        if object["kind"] != "Secret" {
-            return;
-        }
-        let decoded =
-            object["data"].as_object().into_iter().flatten().filter_map(|(_, value)| alphabets::STANDARD.decode(value.as_str()?).ok());
-        let plain =
-            object["stringData"].as_object().into_iter().flatten().filter_map(|(_, value)| Some(value.as_str()?.as_bytes().to_vec()));
-        for value in decoded.chain(plain) {
-            for secret in secrets_in(&value) {
-                self.secret(&secret);
-            }
-        }
+        self.objects([object]);
     }
 
-    /// Learns from the variables of a service of Docker Compose: what its user kept in a file of variables is written into them.
-    fn variables(&self, object: &Value) {
-        let containers = object.pointer("/spec/template/spec/containers").and_then(Value::as_array).into_iter().flatten();
-        for variable in containers.flat_map(|container| container["env"].as_array().into_iter().flatten()) {
-            let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) else { continue };
-            let name = name.to_ascii_lowercase();
-            let is_secret = ["pass", "secret", "token", "key", "credential"].iter().any(|word| name.contains(word));
-            if is_secret || value.contains("://") {
-                // As the object has it, and as the container gets it.
-                for value in [value, &value.replace("$$", "$")] {
-                    secrets_in(value.as_bytes()).iter().for_each(|secret| self.secret(secret));
-                }
-            }
+    /// Learns what Secrets hold, the passwords in any field of any object, and which words the objects use. One object may say that a value
+    /// of another is a password. Addresses without a password in them are not secret, whatever holds them.
+    pub fn objects<'v>(&self, objects: impl IntoIterator<Item = &'v Value>) {
+        let objects: Vec<&Value> = objects.into_iter().collect();
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let hash = known.searched.hasher().hash_one(&objects);
+        if !known.searched.insert(hash) {
+            return;
+        }
+        let mut search = Search::default();
+        for object in objects {
+            known.ordinary.learn(object);
+            search.value("", object);
+        }
+        let mut secrets: Vec<Vec<u8>> = search.of_secrets.iter().flat_map(|value| secrets_in(value)).collect();
+        for password in search.passwords() {
+            // Kubernetes and Compose read `$$` as one sign.
+            secrets.extend([password.value.replace("$$", "$").into(), percent_decoded(&password.value), password.value.into()]);
+            known.ordinary.learn_key(password.name);
+        }
+        known.secrets.extend(secrets.iter().map(|secret| secret.trim_ascii().to_vec()).filter(|secret| !secret.is_empty()));
+        known.patterns = OnceLock::new();
+    }
+
+    /// Learns the passwords that a program prints, such as one that a start script computed.
+    pub fn learn_from_output(&self, output: &[u8]) {
+        for password in passwords::in_output(&String::from_utf8_lossy(output)) {
+            self.secret(password.as_bytes());
         }
     }
 
@@ -109,7 +107,7 @@ impl Redactor {
         };
         // Afterwards, for an ordinary word may be the beginning of a secret.
         let Some(pattern) = &patterns.ordinary else { return clean };
-        let cleaner = match pattern.replace_all(&clean, format!("${{before}}{REDACTED}").as_bytes()) {
+        let cleaner = match pattern.replace_all(&clean, format!("${{before}}${{user}}{REDACTED}${{host}}").as_bytes()) {
             Cow::Owned(cleaner) => Some(cleaner),
             Cow::Borrowed(_) => None,
         };
@@ -139,7 +137,8 @@ impl Redactor {
             Value::Array(values) => {
                 let mut before = before.to_owned();
                 let clean = |value: Value| {
-                    let next = value.as_str().map(ToOwned::to_owned);
+                    // The name of the master stands between `auth-pass` and the password.
+                    let next = value.as_str().map(|word| if before == "auth-pass" { format!("{before} {word}") } else { word.to_owned() });
                     let value = self.json_after(&before, value);
                     before = next.unwrap_or_default();
                     value
@@ -148,7 +147,7 @@ impl Redactor {
             }
             Value::Object(fields) => {
                 // A variable of a container: its name stands beside its value.
-                let variable = fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+                let variable = fields.get("name").and_then(Value::as_str).unwrap_or(before).to_owned();
                 let before = |name: &str| if name == "value" { variable.clone() } else { name.to_owned() };
                 fields.into_iter().map(|(name, value)| (self.text(&name), self.json_after(&before(&name), value))).collect()
             }
@@ -171,19 +170,24 @@ fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
         let password = user.split_once(':').map_or(user, |(_, password)| password);
         return vec![text.as_bytes().to_vec(), password.as_bytes().to_vec()];
     }
-    let mut secrets = vec![text.as_bytes().to_vec()];
-    // A config file kept in a Secret: its passwords show up elsewhere without the lines around them.
-    if text.contains('\n') {
-        for line in text.lines().map(str::trim) {
-            let asks = ["requirepass", "masterauth", "sentinel auth-pass", "user ", "password"];
-            if asks.iter().any(|word| line.to_ascii_lowercase().starts_with(word))
-                && let Some(last) = line.rsplit([' ', '=', ':', '>']).next()
-            {
-                secrets.push(last.trim_matches(['"', '\'']).as_bytes().to_vec());
-            }
-        }
+    vec![text.as_bytes().to_vec()]
+}
+
+fn percent_decoded(text: &str) -> Vec<u8> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let escape = part.split_at_checked(2).and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)));
+        let (byte, rest) = escape.unwrap_or((b'%', part));
+        bytes.push(byte);
+        bytes.extend(rest.bytes());
     }
-    secrets
+    bytes
+}
+
+fn expression(text: &str) -> regex::Regex {
+    #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
+    regex::Regex::new(text).expect("a regular expression")
 }
 
 /// One pattern for all secrets in all their forms, the longest first so that no tail stays; another one for ordinary words.
@@ -252,6 +256,8 @@ fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
         forms.push(percent.replace("%20", "+").into_bytes());
         forms.push(percent.into_bytes());
     }
+    // As Redis quotes a line of its configuration.
+    forms.push(secret.escape_ascii().to_string().replace("\\'", "'").into_bytes());
     // Once, and once more where a message quotes another one.
     let mut escaped = std::str::from_utf8(secret).map(ToOwned::to_owned).unwrap_or_default();
     for _ in 0..2 {

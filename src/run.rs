@@ -203,7 +203,8 @@ impl Runner {
                     never = self.follow(index, world.clients()) => match never {},
                 }
             }
-            self.tell(Event::StepStarted { index, text: text.clone() });
+            self.store.redactor().learn_from_output(text.as_bytes());
+            self.tell(Event::StepStarted { index, text: self.store.redactor().text(&text) });
             world.evidence().timeline("step", serde_json::json!({ "text": text }));
             let (start, clients) = (Instant::now(), world.clients());
             let ended = tokio::select! {

@@ -112,7 +112,8 @@ impl Session {
 
     /// What the scenarios came to, with what the reader must know of the run as a whole.
     pub(super) fn verdict(&self, scenarios: Vec<ScenarioResult>) -> Verdict {
-        let remarks = self.provider().remarks().into_iter().chain(self.remarks()).collect();
+        let remarks =
+            self.provider().remarks().iter().map(|remark| self.runner.store.redactor().text(remark)).chain(self.remarks()).collect();
         Verdict { scenarios, remarks, interrupted: self.interrupted() }
     }
 

@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     for kind in ["Event", "PersistentVolumeClaim", "Service", "EndpointSlice", "Node"] {
         if let Some(objects) = look(evidence, kind, target.list(kind, None)).await {
-            keep(evidence, &format!("{}.json", kind.to_ascii_lowercase()), &objects.into());
+            evidence.objects(&format!("{}.json", kind.to_ascii_lowercase()), objects);
         }
     }
     let Some(pods) = look(evidence, "Pod", target.list("Pod", None)).await else { return };
@@ -30,7 +30,7 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
             }
         }
     }
-    keep(evidence, "pod.json", &pods.into());
+    evidence.objects("pod.json", pods);
 }
 
 async fn look<T>(evidence: &Evidence, what: &str, looking: impl Future<Output = Result<T, TargetError>>) -> Option<T> {
@@ -41,10 +41,6 @@ async fn look<T>(evidence: &Evidence, what: &str, looking: impl Future<Output = 
     };
     evidence.timeline("diagnosis", json!({"of": what, "problem": problem}));
     None
-}
-
-fn keep(evidence: &Evidence, name: &str, objects: &Value) {
-    evidence.file(name, format!("{objects:#}\n"));
 }
 
 /// Containers that have been started at least once.

@@ -4,7 +4,7 @@ use super::{
     Clock, EvidenceError,
     writer::{self, Message},
 };
-use crate::{redact::Redactor, time::rfc3339, verdict::ScenarioResult};
+use crate::{manifest::ManifestSet, redact::Redactor, time::rfc3339, verdict::ScenarioResult};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -54,6 +54,32 @@ impl Evidence {
     /// Keeps a file; a name that is taken gets a number, what is longer than 1 MiB loses its middle.
     pub fn file(&self, name: &str, bytes: impl Into<Vec<u8>>) {
         self.send(Message::File { name: name.into(), bytes: bytes.into() });
+    }
+
+    /// Keeps objects as a JSON file, without their passwords.
+    pub(super) fn objects(&self, name: &str, objects: Vec<Value>) {
+        self.file(name, format!("{:#}\n", self.redactor.json(objects.into())));
+    }
+
+    /// Learns the passwords of a set, and keeps the set without them.
+    ///
+    /// # Errors
+    /// An object cannot be written as YAML.
+    pub fn manifests(&self, set: &ManifestSet) -> anyhow::Result<()> {
+        set.teach_secrets(&self.redactor);
+        // YAML indents, folds and quotes a value, after which it could no longer be found.
+        let mut clean = set.clone();
+        for object in &mut clean.objects {
+            object.json = self.redactor.json(object.json.take());
+        }
+        self.file("manifests.yaml", clean.to_yaml()?);
+        Ok(())
+    }
+
+    /// The secrets of the run.
+    #[must_use]
+    pub fn redactor(&self) -> &Redactor {
+        &self.redactor
     }
 
     /// From now on this value is written nowhere in this run.

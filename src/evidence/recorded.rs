@@ -5,6 +5,7 @@
 use super::Evidence;
 use crate::{
     manifest::{Object, ObjectKey},
+    redact::Redactor,
     target::{
         Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, ExecOutput, Kill, Link, Loss, Manner, Process, Target, TargetError,
     },
@@ -107,9 +108,13 @@ fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-fn shown(bytes: &[u8]) -> Value {
-    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN)]).into_owned();
-    if bytes.len() > SHOWN { json!({"text": text, "cut_from_bytes": bytes.len()}) } else { text.into() }
+/// The start of a command's output. Secrets are taken out first, because the cut could split one.
+fn shown(redactor: &Redactor, bytes: &[u8]) -> Value {
+    let start = &bytes[..bytes.len().min(4 * SHOWN)];
+    redactor.learn_from_output(start);
+    let clean = redactor.bytes(start);
+    let text = String::from_utf8_lossy(&clean[..clean.len().min(SHOWN)]).into_owned();
+    if bytes.len().max(clean.len()) > SHOWN { json!({"text": text, "cut_from_bytes": bytes.len()}) } else { text.into() }
 }
 
 fn name(container: &ContainerRef) -> Value {
@@ -145,12 +150,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         let objects = &(self.prepare)(objects);
-        for object in objects {
-            self.evidence.secrets_of(&object.json);
-        }
-        let list: Vec<&Value> = objects.iter().map(|object| &object.json).collect();
-        let text = serde_json::to_vec_pretty(&list).map_err(|cause| TargetError::broken("writing the objects down", cause))?;
-        self.evidence.file("objects.json", text);
+        let list: Vec<Value> = objects.iter().map(|object| object.json.clone()).collect();
+        self.evidence.redactor().objects(&list);
+        self.evidence.objects("objects.json", list);
         let began = Instant::now();
         let result = self.inner.apply(objects).await;
         self.note("apply", json!({"objects": objects.len()}), began, &result, |applied| {
@@ -209,6 +211,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let of_the_cluster = key.kind == "Node" || key.kind == "StorageClass" && default_class();
         self.manner.may("patch", if of_the_cluster { Manner::Disturbs } else { Manner::Changes })?;
         let began = Instant::now();
+        self.evidence.secrets_of(&json!([patch, {"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]}]));
         let result = self.inner.patch(key, patch).await;
         self.note("patch", json!({"object": key.to_string(), "patch": patch}), began, &result, nothing);
         result
@@ -216,6 +219,8 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
         let began = Instant::now();
+        let redactor = self.evidence.redactor();
+        redactor.learn_from_output(command.join(" ").as_bytes());
         let result = self.inner.exec(container, command, stdin).await;
         let of = json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
         self.note(
@@ -223,7 +228,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             of,
             began,
             &result,
-            |output| json!({"code": output.code, "stdout": shown(&output.stdout), "stderr": shown(&output.stderr)}),
+            |output| json!({"code": output.code, "stdout": shown(redactor, &output.stdout), "stderr": shown(redactor, &output.stderr)}),
         );
         result
     }
@@ -239,7 +244,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
         let began = Instant::now();
-        let result = self.inner.logs(container, previous).await;
+        let result = self.inner.logs(container, previous).await.inspect(|log| self.evidence.redactor().learn_from_output(log));
         let of = json!({"container": name(container), "previous": previous});
         self.look("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
         result

@@ -17,6 +17,11 @@ pub fn take_values(files: &[PathBuf]) {
     VALUES.get_or_init(|| files.to_vec());
 }
 
+/// The files from which a chart takes its values.
+pub(super) fn values_files(chart: &Path) -> Vec<PathBuf> {
+    std::iter::once(chart.join("values.yaml")).chain(VALUES.get().into_iter().flatten().cloned()).collect()
+}
+
 /// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
 pub(super) fn first_template(chart: &Path) -> Result<Option<Place>, ManifestError> {
     let about = chart.join("Chart.yaml");
@@ -43,9 +48,8 @@ pub(super) async fn render(chart: &Path) -> Result<ManifestSet, ManifestError> {
     let mut arguments: Vec<OsString> = vec!["template".into(), name.into(), chart.into()];
     arguments.extend(VALUES.get().into_iter().flatten().flat_map(|file| [OsString::from("--values"), OsString::from(file)]));
     let refused = |words: &str| {
-        let own = chart.join("values.yaml");
-        let values = std::iter::once(own.as_path()).chain(VALUES.get().into_iter().flatten().map(AsRef::as_ref));
-        ManifestError::Kustomize { path: files::normal(&about), words: Quoted::by_values(values).told(words) }
+        let words = Quoted::by_values(values_files(chart).iter().map(PathBuf::as_path)).told(words);
+        ManifestError::Kustomize { path: files::normal(&about), words }
     };
     let output = program::run(&helm, &arguments).await?.map_err(|words| refused(&words))?;
     let mut set = ManifestSet::default();

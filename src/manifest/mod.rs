@@ -31,6 +31,7 @@ mod relevant;
 pub mod roles;
 mod scalar;
 mod schema;
+mod secrets;
 #[doc(hidden)]
 pub mod selector;
 mod set;

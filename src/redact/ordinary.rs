@@ -4,56 +4,29 @@
 //! out only where something before it says what it is: the key under which a Secret holds it, another key for passwords, or an option that
 //! takes a password. Every other secret is taken out wherever it stands.
 
+use super::names::is_listed;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// What people write where a password is asked for, and what reports and manifests say anyway.
-const COMMON: &[&str] = &[
-    "admin",
-    "auth",
-    "cache",
-    "changeme",
-    "default",
-    "disabled",
-    "enabled",
-    "example",
-    "false",
-    "guest",
-    "local",
-    "localhost",
-    "master",
-    "none",
-    "null",
-    "password",
-    "prod",
-    "production",
-    "queue",
-    "redis",
-    "replica",
-    "root",
-    "secret",
-    "sentinel",
-    "staging",
-    "test",
-    "token",
-    "true",
-    "user",
-    "username",
-    "valkey",
-];
+const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim client cluster config container data \
+    database default deleted demo dev development disabled docker enabled error event example failed failover false file guest holds kept key \
+    killed kubernetes local localhost lost master memory minio mymaster mysql node none null pass passed password persistence ping pod port \
+    postgres primary prod production queue ready redis replica restart root running save secret sentinel server service slave staging storage \
+    test token true user username valkey volume write writes yes";
 
 /// Words that are more than a secret.
 #[derive(Debug, Default)]
 pub(super) struct Ordinary {
     /// Keys and names of the manifests.
     used: BTreeSet<String>,
-    /// The keys of Secrets.
+    /// The keys of Secrets, and other names that hold a password.
     keys: BTreeSet<String>,
 }
 
 impl Ordinary {
-    /// Learns the words that an object uses as keys and names, and returns those that are new.
-    pub(super) fn learn(&mut self, object: &Value) -> Vec<String> {
+    /// Learns the words that an object uses as keys and names.
+    pub(super) fn learn(&mut self, object: &Value) {
         let mut words = Vec::new();
         collect(object, &mut words);
         words.retain(|word| !self.used.contains(*word));
@@ -62,7 +35,11 @@ impl Ordinary {
             let fields = ["data", "stringData"].into_iter().filter_map(|field| object[field].as_object());
             self.keys.extend(fields.flat_map(|field| field.keys().cloned()));
         }
-        words.into_iter().map(ToOwned::to_owned).collect()
+    }
+
+    /// Learns a name that holds a password.
+    pub(super) fn learn_key(&mut self, name: String) {
+        self.keys.extend(Some(name).filter(|name| !name.is_empty()));
     }
 
     /// Whether a secret is an ordinary word, a small number or too short to be one.
@@ -70,20 +47,21 @@ impl Ordinary {
         let Ok(word) = std::str::from_utf8(secret) else { return false };
         word.len() < 3
             || (word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
-            || COMMON.contains(&word.to_ascii_lowercase().as_str())
+            || is_listed(COMMON, &word.to_ascii_lowercase())
             || self.used.contains(word)
     }
 
-    /// A pattern for the words, given as alternatives, where they are passwords; `before` is what stays.
+    /// A pattern for the words, given as alternatives, where they are passwords; the named groups stay.
     pub(super) fn as_passwords(&self, words: &str) -> String {
         let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
-        let key =
-            format!(r#"\b{{start-half}}(?:{keys}[-\w.]*(?:pass|password|passwd|pwd|secret|token|auth))[\\"']*[ \t]*[:=][ \t]*[\\"'>]*"#);
+        let name = format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:pass|password|passwd|pwd|secret|token|auth))");
+        let key = format!(r#"{name}[\\"']*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|\bs/{name}/"#);
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;
-        let option =
-            format!(r"(?:requirepass|masterauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|--pass|(?:^|[^-\w])-a){between}|\s>");
-        format!(r"(?i)(?P<before>{key}|{option})(?:{words})\b{{end-half}}")
+        let option = format!(
+            r#"(?:requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:"#
+        );
+        format!(r"(?i)(?P<before>{key}|{option})(?:{words})\b{{end-half}}|(?P<user>:|://)(?:{words})(?P<host>@)")
     }
 }
 
@@ -94,6 +72,7 @@ fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>) {
             for (key, value) in fields {
                 words.push(key);
                 words.extend(value.as_str().filter(|_| key.to_ascii_lowercase().ends_with("name") || key == "namespace"));
+                words.extend(value.as_str().filter(|_| key == "image").into_iter().flat_map(|image| image.split(['/', ':'])));
                 collect(value, words);
             }
         }

@@ -1,6 +1,6 @@
 //! Finds secrets in the text of other programs, which quote whole objects in YAML, in JSON or as Go prints a map.
 
-use super::{REDACTED, Redactor};
+use super::{REDACTED, Redactor, expression};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
 use std::sync::LazyLock;
@@ -12,15 +12,11 @@ static KEY: LazyLock<Regex> = LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["
 /// What follows a map that Go has printed: the object's next field.
 static NEXT: LazyLock<Regex> = LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
-fn expression(text: &str) -> Regex {
-    #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
-    Regex::new(text).expect("a regular expression")
-}
-
 impl Redactor {
     /// Another program's text without the maps that hold secrets, and without their values where these stand elsewhere in it.
     #[must_use]
     pub fn quoted(&self, text: &str) -> String {
+        self.learn_from_output(text.as_bytes());
         let mut clean = String::new();
         let mut rest = text;
         while let Some(field) = FIELDS.find(rest) {

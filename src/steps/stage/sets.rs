@@ -46,12 +46,7 @@ impl Stage {
     }
 
     fn record_set(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
-        // Before anything of it is written down.
-        for object in &set.objects {
-            self.evidence().secrets_of(&object.json);
-        }
-        let yaml = set.to_yaml().map_err(|error| Failure::broken(format!("{error:#}")))?;
-        self.evidence().file("manifests.yaml", yaml);
+        self.evidence().manifests(&set).map_err(|error| Failure::broken(format!("{error:#}")))?;
         for (place, remark) in &set.remarks {
             self.case.subject.remark(format!("{place}: {remark}"));
         }
@@ -80,7 +75,7 @@ impl Stage {
         match subject.variant(name).await {
             Variant::Overlay(path, set) => {
                 self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
-                set.map_err(|error| Failure::from(error.as_ref()))
+                set.inspect(|set| set.teach_secrets(self.evidence().redactor())).map_err(|error| Failure::from(error.as_ref()))
             }
             Variant::Derived => {
                 let set = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
@@ -128,6 +123,7 @@ impl Stage {
             }
             _ => Failure::violated(format!("the document names {name}, and {} cannot be read: {error}", path.display())),
         })?;
+        self.evidence().redactor().learn_from_output(text.as_bytes());
         // A copy is changed already.
         let text = if self.copy.is_some() { text } else { self.as_mutated(name, text) };
         Ok((path, text))

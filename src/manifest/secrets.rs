@@ -1,0 +1,30 @@
+//! Collects what can name the passwords of a set: its objects, and the Helm values and Compose variables that they were rendered from.
+
+use super::{ManifestSet, files, helm, yaml};
+use crate::redact::Redactor;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, env, path::Path};
+
+impl ManifestSet {
+    /// Makes the passwords of the set known to a redactor.
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+        let sources: BTreeSet<(&Path, bool)> =
+            self.objects.iter().map(|object| (object.place.file.as_path(), object.is_of_compose())).collect();
+        let folders: BTreeSet<&Path> = sources.iter().flat_map(|(file, _)| file.ancestors().skip(1)).collect();
+        let charts = folders.into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
+        // A file that cannot be read gave the set no value.
+        let values = charts.flat_map(helm::values_files).filter_map(|file| yaml::embedded(&files::read_text(&file).ok()?));
+        let variables = sources.iter().filter(|(file, is_compose)| *is_compose && file.is_file()).map(|(file, _)| compose_variables(file));
+        let inputs: Vec<Value> = values.chain(variables).collect();
+        redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
+    }
+}
+
+/// The text of a Compose file and of its `.env`, and the environment variables that the file names.
+fn compose_variables(file: &Path) -> Value {
+    let [text, dotenv] = [file, &file.with_file_name(".env")].map(|file| files::read_text(file).unwrap_or_default());
+    let after_signs = text.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
+    let names = after_signs.filter_map(|rest| rest.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next());
+    let environment: Value = names.filter_map(|name| Some((name, env::var(name).ok()?))).collect();
+    json!({"file": text, "env": dotenv, "environment": environment})
+}

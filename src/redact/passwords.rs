@@ -1,0 +1,152 @@
+//! Finds the passwords in objects and in text, and follows variables and files to the place that has the value.
+
+use super::{
+    REDACTED, expression,
+    names::{Confidence, confidence, is_listed},
+    syntax::{Candidate, candidates},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use regex::Regex;
+use serde_json::Value;
+use std::{collections::BTreeSet, sync::LazyLock};
+
+/// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`.
+static REFERENCE: LazyLock<Regex> =
+    LazyLock::new(|| expression(r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|\$[({]?([A-Z_a-z][0-9A-Z_a-z]*)"));
+/// What stands in the place of a password and is none: a substitution, a placeholder, a pattern, a path, a URL, or the next option.
+static NO_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
+    expression(concat!(
+        r#"^(?:\\?\$+(?:[({]|(?:[A-Z_][0-9A-Z_]*|[0-9])(?:$|[/|"' ]))|`|\{\{|\.\*|[a-z]+://|-a |--[-a-z.]+[ =])"#,
+        r"|^(?:%s|%%.+%%|<[-A-Z_a-z ]+>|<[-a-z]+|(?:\.?/[-.0-9_a-z]+)+/?|--[-a-z.]+|-[a-z]|[12]>.*|[[:punct:]]{0,4}|\*+)$",
+    ))
+});
+/// Logs are long and read often: only lines with one of these are searched.
+static HINT: LazyLock<Regex> = LazyLock::new(|| expression(r"(?i-u)pass|pwd|auth|secret|token|(?:api|access)[-_]?key|user |@| -a "));
+static FILE_OR_ADDRESS: LazyLock<Regex> = LazyLock::new(|| expression(r"[\s:]|\.[a-z]{2,5}(?:$|/)"));
+
+/// The values seen so far that may be passwords.
+#[derive(Default)]
+pub(super) struct Search {
+    candidates: Vec<Candidate>,
+    /// Values of Secrets, which are secret whatever they look like.
+    pub(super) of_secrets: Vec<Vec<u8>>,
+}
+
+impl Search {
+    /// Searches a value and everything below it. `name` is the field that has it.
+    pub(super) fn value(&mut self, name: &str, value: &Value) {
+        match value {
+            Value::String(text) => self.field(name, text),
+            Value::Number(number) => self.add(name, &number.to_string()),
+            Value::Array(items) => {
+                self.arguments(items.iter());
+                items.iter().for_each(|item| self.value(name, item));
+            }
+            Value::Object(fields) => {
+                // A variable or an HTTP header has its name beside its value.
+                let variable = value["name"].as_str().unwrap_or(name);
+                if let Some(key) = value["valueFrom"]["configMapKeyRef"]["key"].as_str() {
+                    self.add(variable, &format!("$(cat /{key})"));
+                }
+                if let (Some(command), Some(args)) = (value["command"].as_array(), value["args"].as_array()) {
+                    self.arguments(command.iter().chain(args));
+                }
+                for (key, field) in fields {
+                    match (value["kind"].as_str(), key.as_str()) {
+                        (Some("Secret"), "data" | "stringData") => self.entries(field, key == "data", true),
+                        (_, "binaryData") => self.entries(field, true, false),
+                        (_, "value") => self.value(variable, field),
+                        _ => self.value(key, field),
+                    }
+                }
+            }
+            Value::Null | Value::Bool(_) => {}
+        }
+    }
+
+    fn entries(&mut self, entries: &Value, is_base64: bool, is_secret: bool) {
+        for (key, entry) in entries.as_object().into_iter().flatten() {
+            let Some(text) = scalar(entry) else { continue };
+            let decoded = is_base64.then(|| STANDARD.decode(text.replace(['\r', '\n'], "")).ok()).flatten();
+            // A password that was not encoded by mistake is still one.
+            let bytes = decoded.unwrap_or_else(|| text.into_bytes());
+            if let Ok(text) = std::str::from_utf8(&bytes) {
+                self.field(key, text);
+            }
+            self.of_secrets.extend(is_secret.then_some(bytes));
+        }
+    }
+
+    fn arguments<'v>(&mut self, items: impl Iterator<Item = &'v Value>) {
+        let words: Vec<String> = items.filter_map(scalar).collect();
+        if words.len() > 1 {
+            self.candidates.extend(candidates(&words.iter().map(String::as_str).collect::<Vec<_>>()));
+        }
+    }
+
+    fn field(&mut self, name: &str, text: &str) {
+        if let Ok(json @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) {
+            return self.value(name, &json);
+        }
+        if !text.trim().contains('\n') {
+            self.add(name, text.trim());
+        }
+        if let Some(variable) = name.strip_suffix("_FILE") {
+            self.add(variable, &format!("$(cat {text})"));
+        }
+        if text.contains([' ', '\t', '=', ':', '>', '$', '/']) {
+            self.candidates.extend(candidates(&[text]));
+        }
+    }
+
+    fn add(&mut self, name: &str, value: &str) {
+        self.candidates.push(Candidate { name: name.to_owned(), value: value.to_owned(), confidence: confidence(name) });
+    }
+
+    /// The candidates that are passwords.
+    pub(super) fn passwords(self) -> Vec<Candidate> {
+        let names: BTreeSet<String> = self.candidates.iter().map(|candidate| candidate.name.clone()).collect();
+        let (mut found, mut others): (Vec<_>, Vec<_>) =
+            self.candidates.into_iter().partition(|candidate| candidate.confidence == Confidence::Strong);
+        let (mut next, mut followed) = (0, BTreeSet::new());
+        while let Some(value) = found.get(next).map(|candidate| candidate.value.clone()) {
+            // Of a command, only a file that it prints is the password; its arguments are not.
+            let most = if value.contains(' ') { 1 } else { usize::MAX };
+            for (_, [name]) in REFERENCE.captures_iter(&value).take(most).map(|groups| groups.extract()) {
+                if followed.insert(name.to_owned()) {
+                    found.extend(others.extract_if(.., |other| other.name == name));
+                }
+            }
+            next += 1;
+        }
+        found.extend(others.into_iter().filter(|other| other.confidence == Confidence::Weak && looks_generated(&other.value)));
+        let is_variable = |value: &str| value.strip_prefix('$').is_some_and(|name| names.contains(name));
+        found.retain(|candidate| is_literal(&candidate.value) && !is_variable(&candidate.value));
+        found
+    }
+}
+
+/// The passwords in a log or a message. Such text is full of sentences about passwords, so plain words do not count.
+pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
+    let lines = text.lines().filter(|line| HINT.is_match(line));
+    let named = lines.flat_map(|line| candidates(&[line])).filter(|candidate| candidate.confidence > Confidence::None);
+    named.map(|candidate| candidate.value).filter(|value| looks_generated(value) && is_literal(value))
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    value.as_str().map(ToOwned::to_owned).or_else(|| value.as_number().map(ToString::to_string))
+}
+
+fn is_literal(value: &str) -> bool {
+    !NO_PASSWORD.is_match(value)
+        && !value.contains(REDACTED.trim_end_matches(']'))
+        && !is_listed("yes no true false on off none null enabled disabled optional required 0 1", &value.to_ascii_lowercase())
+}
+
+fn looks_generated(value: &str) -> bool {
+    let is_mixed = value.contains(|letter: char| letter.is_ascii_digit()) && value.contains(char::is_alphabetic);
+    value.len() >= if is_mixed { 7 } else { 16 } && !FILE_OR_ADDRESS.is_match(value)
+}
+
+#[cfg(test)]
+mod tests;

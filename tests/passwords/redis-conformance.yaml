@@ -1,0 +1,2 @@
+systems:
+  shop: { features: shop.feature, manifests: k8s }
