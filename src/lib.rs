@@ -7,7 +7,7 @@
 //! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a file, a folder or a kustomization, each field
 //!   with its file, line and column.
 //!
-//! All other items are internal. These pages do not show them, and any release may change them; `ARCHITECTURE.md` has a map.
+//! All other items are internal. These pages do not show them, but their paths keep resolving; `ARCHITECTURE.md` has a map.
 
 #[doc(hidden)]
 pub mod case;
@@ -24,8 +24,6 @@ pub mod manifest;
 #[doc(hidden)]
 pub mod monitoring;
 #[doc(hidden)]
-pub mod mutants;
-#[doc(hidden)]
 pub mod redact;
 #[doc(hidden)]
 pub mod report;
@@ -35,8 +33,6 @@ pub mod run;
 pub mod runbook;
 #[doc(hidden)]
 pub mod servers;
-#[doc(hidden)]
-pub mod spec;
 #[doc(hidden)]
 pub mod steps;
 #[doc(hidden)]
@@ -51,3 +47,25 @@ pub mod verdict;
 pub mod versions;
 #[doc(hidden)]
 pub mod wait;
+
+// Items that moved to a module higher up keep their old paths here, so that the lower module does not import the higher one.
+#[path = "mutants/mod.rs"]
+mod mutants_module;
+#[path = "spec/mod.rs"]
+mod spec_module;
+
+#[doc(hidden)]
+pub mod mutants {
+    pub use crate::{
+        mutants_module::*,
+        run::{NOTHING_TO_CHANGE, Trial},
+    };
+}
+
+#[doc(hidden)]
+pub mod spec {
+    pub use crate::{
+        spec_module::*,
+        steps::{Phrase, phrases},
+    };
+}

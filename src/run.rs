@@ -6,8 +6,9 @@ mod blocking;
 mod keeping;
 mod trial;
 
+pub use crate::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
 use crate::{
-    case::{Case, Places, Provider, order},
+    case::order,
     evidence::Store,
     report::Event,
     steps::{Failure, World, within_scenario},

@@ -8,6 +8,7 @@ mod slug;
 mod store;
 mod writer;
 
+pub use crate::redact::{REDACTED, Redactor};
 pub use clock::{Clock, run_id};
 pub use diagnose::diagnose;
 pub use folder::Evidence;

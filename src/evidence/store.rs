@@ -151,6 +151,13 @@ fn point_to(root: &Path, run_id: &str) -> io::Result<()> {
     fs::rename(&new, &link).inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
+impl Redactor {
+    /// Takes secrets out of what a report will show of a scenario.
+    pub fn result(&self, result: &mut ScenarioResult) {
+        redact(self, result);
+    }
+}
+
 pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     let clean = |text: &str| redactor.text(text);
     match &mut result.outcome {

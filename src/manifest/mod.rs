@@ -1,5 +1,6 @@
 //! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line and column.
 
+mod compat;
 mod compose;
 mod difference;
 mod encoding;
@@ -30,7 +31,8 @@ mod relevant;
 #[doc(hidden)]
 pub mod roles;
 mod scalar;
-mod schema;
+#[doc(hidden)]
+pub mod schema;
 mod secrets;
 #[doc(hidden)]
 pub mod selector;
@@ -42,6 +44,7 @@ mod yaml;
 
 #[doc(hidden)]
 pub use self::{
+    compat::Version,
     difference::Difference,
     expand::expand,
     files::standard_input,

@@ -254,3 +254,16 @@ pub(super) fn is_served_elsewhere(api_version: &str, kind: &str) -> bool {
     let group = api_version.split_once('/').map_or("", |(group, _)| group);
     KINDS.iter().any(|(_, name, _)| *name == kind) && (group.is_empty() || RETIRED.contains(&group))
 }
+
+/// Checks an object against the schema of its kind. An unknown kind passes.
+///
+/// # Errors
+/// The first value of a wrong type or the first unknown field, in the API server's words.
+pub fn check(api_version: &str, kind: &str, object: &Value) -> Result<(), String> {
+    let Some(decoded) = decode_object(api_version, kind, object) else { return Ok(()) };
+    match (decoded.misfit, decoded.unknown.first()) {
+        (Some(misfit), _) => Err(unhandled(api_version, kind, &misfit)),
+        (None, Some(at)) => Err(format!(".{}: field not declared in schema", pointer::dotted(object, at))),
+        (None, None) => Ok(()),
+    }
+}

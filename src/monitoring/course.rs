@@ -36,33 +36,41 @@ pub enum Trouble {
     Unlinked,
 }
 
+impl Measure {
+    /// Each one with the words that steps use for it.
+    pub const ALL: [(&str, Self); 7] = [
+        ("percent of maxmemory in use", Self::Memory),
+        ("ms for a command", Self::Latency),
+        ("connected clients", Self::Connections),
+        ("rejected connections a minute", Self::Rejections),
+        ("evicted keys a second", Self::Evictions),
+        ("MiB between master and replica", Self::Lag),
+        ("percent of reads found in the cache", Self::Hits),
+    ];
+}
+
 impl FromStr for Measure {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Ok(match words {
-            "percent of maxmemory in use" => Self::Memory,
-            "ms for a command" => Self::Latency,
-            "connected clients" => Self::Connections,
-            "rejected connections a minute" => Self::Rejections,
-            "evicted keys a second" => Self::Evictions,
-            "MiB between master and replica" => Self::Lag,
-            "percent of reads found in the cache" => Self::Hits,
-            _ => return Err(format!("nothing measures {words:?}")),
-        })
+        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| format!("nothing measures {words:?}"))
     }
+}
+
+impl Trouble {
+    /// Each one with the words that steps use for it.
+    pub const ALL: [(&str, Self); 3] = [
+        ("a Redis that does not answer its exporter", Self::Silent),
+        ("a pod that answers no scrape", Self::Gone),
+        ("a replica without its master", Self::Unlinked),
+    ];
 }
 
 impl FromStr for Trouble {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Ok(match words {
-            "a Redis that does not answer its exporter" => Self::Silent,
-            "a pod that answers no scrape" => Self::Gone,
-            "a replica without its master" => Self::Unlinked,
-            _ => return Err(format!("{words:?} is no trouble")),
-        })
+        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| format!("{words:?} is no trouble"))
     }
 }
 

@@ -3,6 +3,7 @@
 mod causes;
 mod caveats;
 mod change;
+mod compat;
 mod demo;
 mod event;
 mod findings;
@@ -21,6 +22,7 @@ mod terminal;
 
 use crate::verdict::{Ending, Exit, Verdict, survival::Event as Happening};
 pub use change::Compared;
+pub use compat::Selected;
 pub use demo::Narrator;
 pub use event::{Event, Purpose};
 pub use kept::{Stay, Staying, Way, staying_text};

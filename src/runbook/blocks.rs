@@ -170,6 +170,11 @@ impl Document {
     pub fn table(&self, columns: &[&str]) -> Option<&Table> {
         self.tables.iter().find(|table| columns.iter().all(|column| table.column(column).is_some()))
     }
+
+    /// The blocks under a heading.
+    pub fn under<'d>(&'d self, heading: &'d str) -> impl Iterator<Item = &'d Block> {
+        self.blocks.iter().filter(move |block| block.heading == heading)
+    }
 }
 
 impl Block {

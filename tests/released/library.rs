@@ -44,3 +44,28 @@ async fn what_is_wrong_with_manifests_is_still_an_error_with_its_place() {
     assert!(!missing.is_a_finding());
     assert_eq!(missing.place(), Place::of_file("no/such/folder"));
 }
+
+#[tokio::test]
+async fn methods_that_the_program_no_longer_uses_still_work() {
+    use redis_conformance::{
+        evidence::Redactor,
+        manifest::{ImageRef, Roles, schema},
+        monitoring::{Measure, Trouble},
+        report::{Progress, Style},
+        runbook::Document,
+        target::image::{Image, Programs},
+    };
+
+    let set = ManifestSet::load(&shop::files().join("manifests")).await.expect("manifests");
+    let redis = &Roles::of(&set).redis[0];
+    assert_eq!((redis.id.name.as_str(), redis.port, redis.entrance().0), ("redis", 6379, 6379));
+    assert!(redis.config.names().any(|name| name == "appendfsync"));
+    let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
+    assert_eq!(container.strings("args")[..2], ["--appendonly", "yes"]);
+    assert_eq!(ImageRef::parse("redis:7.2-alpine").version().expect("a version").to_string(), "7.2");
+    assert_eq!(schema::check("v1", "Service", &serde_json::json!({"sepc": {}})), Err(".sepc: field not declared in schema".into()));
+    assert_eq!(Document::parse("# A\n```bash\na\n```\n# B\n```bash\nb\n```\n", Path::new("a.md")).under("B").count(), 1);
+    let _styles = [Style::good, Style::bad, Style::odd, Style::quiet];
+    let _others =
+        (Redactor::result, Progress::take, Progress::frame, Image::fixture_name, Programs::other_version, Measure::ALL, Trouble::ALL);
+}

@@ -6,5 +6,6 @@ mod command_lines;
 mod features;
 mod fields;
 mod library;
+mod paths;
 mod reports;
 mod shop;

@@ -164,6 +164,11 @@ impl Config {
             }
         }
     }
+
+    /// The names of all settings.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().map(String::as_str)
+    }
 }
 
 /// A size as Redis reads it.

@@ -162,6 +162,15 @@ pub struct Roles {
     pub others: Vec<ContainerId>,
 }
 
+/// A container whose role the manifests leave open. The program no longer uses this type.
+#[derive(Clone, Debug)]
+pub struct Undecided {
+    /// Which container.
+    pub id: ContainerId,
+    /// Why, and where it is decided.
+    pub unknown: Unknown,
+}
+
 /// A container with everything that must be read to know it.
 struct Seen<'s> {
     container: Container<'s>,

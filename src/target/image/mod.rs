@@ -2,6 +2,7 @@
 
 pub mod archive;
 mod canary;
+mod compat;
 mod entrypoint;
 mod exporter;
 mod grep;

@@ -12,6 +12,17 @@ use std::{
 /// The hidden argument of a process that only tries to join a control group.
 pub(in crate::target::local) const PROBE: &str = "__probe";
 
+/// A kind of cgroup hierarchy. The program no longer uses this type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CgroupVersion {
+    /// The memory controller has its own hierarchy.
+    V1,
+    /// One hierarchy for all controllers.
+    V2,
+    /// No usable hierarchy.
+    None,
+}
+
 /// What can be had here; each `Err` says why not, and how to get it.
 #[derive(Clone, Debug)]
 pub struct Facts {

@@ -21,7 +21,7 @@ mod sandbox;
 mod services;
 pub mod storage;
 
-pub use facts::{Facts, facts};
+pub use facts::{CgroupVersion, Facts, facts};
 pub use join::ExecError;
 pub use network::Network;
 pub use policies::{Allowed, Block, Direction, Isolation, Peers, Ports};
