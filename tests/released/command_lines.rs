@@ -36,6 +36,24 @@ fn every_flag_for_clusters_is_still_accepted() {
     all_are_understood(include_str!("flags-of-clusters.txt"));
 }
 
+#[cfg(feature = "docker")]
+#[test]
+fn docker_is_still_a_target() {
+    all_are_understood("verify --target docker\nmutate --target docker\ngate --target docker\ndemo --target docker");
+}
+
+#[test]
+fn the_action_the_component_and_the_hook_still_have_their_inputs() {
+    let yaml = |text| redis_conformance::manifest::embedded(text).expect("YAML");
+    let (action, component) = (yaml(include_str!("../../action.yml")), yaml(include_str!("../../templates/gate.yml")));
+    for (inputs, names) in
+        [(&action["inputs"], "paths base arguments comment version"), (&component["spec"]["inputs"], "stage paths arguments image")]
+    {
+        assert_eq!(names.split(' ').find(|name| inputs[name]["default"].is_null()), None);
+    }
+    assert!(include_str!("../../.pre-commit-hooks.yaml").contains("- id: redis-conformance\n"));
+}
+
 #[test]
 fn every_command_line_still_ends_with_its_exit_code() {
     let listed = lines(include_str!("command-lines.txt")).map(|line| line.split_once(' ').expect("an exit code and a command line"));

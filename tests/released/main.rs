@@ -1,7 +1,8 @@
-//! What was released keeps working: command lines, config files, features, reports, evidence and the library.
+//! What was released keeps working: command lines, config files, features, reports, evidence, caches and the library.
 //!
-//! The lists beside this file are what users of 0.1.0 rely on. A release adds what is new in it; lines that are there are never changed or removed.
+//! The lists beside this file are what users rely on. A change adds what it offers; lines that are there are never changed or removed.
 
+mod caches;
 mod command_lines;
 mod features;
 mod fields;

@@ -5,7 +5,7 @@ use redis_conformance::{
     report::{Format, Run, Style, mutation_json},
     verdict::{Exit, Fate, MutantResult, Mutation},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{fs, path::Path, time::Duration};
 
 const REPORT: &str = include_str!("report.tsv");
@@ -87,4 +87,51 @@ fn a_run_still_leaves_the_same_report_and_evidence() {
     are_as_listed(include_str!("index.tsv"), &[json(&read(&evidence.join("manifest.json")))]);
     let timeline: Vec<Value> = read(&evidence.join("timeline.jsonl")).lines().map(json).collect();
     are_as_listed(include_str!("timeline.tsv"), &timeline);
+}
+
+/// `change.sh` runs `gate` twice and `verify` once on a change that loses data.
+#[test]
+fn gate_and_a_path_still_give_every_report() {
+    let folder = shop::folder();
+    let output = shop::run(folder.path(), include_str!("change.sh"));
+    let out = folder.path().join("out");
+    let read = |name: &str| fs::read_to_string(out.join(name)).expect(name);
+    assert_eq!(read("codes"), "1\n1\n1\n", "{}", String::from_utf8_lossy(&output.stderr));
+    are_as_listed(include_str!("gate.tsv"), &[json(&read("gate.json"))]);
+    are_as_listed(include_str!("survival.tsv"), &[json(&read("verify.json"))]);
+    are_as_listed(include_str!("messages.tsv"), &read("verify.messages").lines().map(json).collect::<Vec<_>>());
+    for command in ["gate", "verify"] {
+        let report = |format: &str| read(&format!("{command}.{format}"));
+        are_as_listed(include_str!("sarif.tsv"), &[json(&report("sarif"))]);
+        are_as_listed(include_str!("gitlab.tsv"), json(&report("gitlab")).as_array().expect("a list"));
+        assert!(report("github").starts_with("::error file=manifests/shop.yaml,line=27,title="), "{}", report("github"));
+    }
+    for (name, text) in [
+        ("gate.markdown", "<!-- redis-conformance gate -->\n"),
+        ("gate.junit", r#"<testcase classname="manifests" name="Deployment shop/redis: container killed""#),
+        ("gate.junit", r#"<failure type="worse" message="#),
+        ("verify.html", "</html>"),
+    ] {
+        assert!(read(name).contains(text), "{name} lacks {text}");
+    }
+    assert_eq!(read("again.json"), read("gate.json"));
+    assert!(out.join("first").exists() && !out.join("second").exists(), "the second gate did not use the cache");
+    assert_eq!(fs::read_dir(folder.path().join("cache/redis-conformance/verdicts")).expect("the cache").count(), 2);
+}
+
+/// The values that one run cannot show.
+#[test]
+fn fates_turns_and_optional_fields_still_have_their_names() {
+    use redis_conformance::verdict::{change::Turn, survival::Survival};
+
+    let turns = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad, Turn::Better, Turn::New, Turn::Same];
+    assert_eq!(json!(turns), json!(["worse", "unknown", "gone", "new-and-bad", "as-bad", "better", "new", "same"]));
+    for fate in ["keeps", "waits", "not-tried", "loses", "never-starts"] {
+        let released = json!({
+            "redis": "Deployment shop/redis", "container": "redis", "event": "pod-deleted", "compose": "down, up", "fate": fate,
+            "reason": "why", "acknowledged": 3, "lost": 1, "down_ms": 20, "causes": [], "pods": {"redis-0": fate},
+        });
+        let written = json!(serde_json::from_value::<Survival>(released.clone()).expect(fate));
+        assert_eq!(released.as_object().expect("an object").iter().find(|(name, value)| written[name] != **value), None);
+    }
 }
