@@ -78,7 +78,9 @@ fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
 fn every_function_stands_behind_a_phrase_of_some_feature() {
     let collection = World::collection();
     let mut used = BTreeSet::new();
-    let of_users = Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/survival")).expect("readable features");
+    let of_users = ["tests/survival", "tests/application"]
+        .into_iter()
+        .flat_map(|folder| Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("readable features"));
     for document in documents().into_iter().chain(of_users) {
         for step in document.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps) {
             if let Ok(Some((_, _, Some(location), _))) = collection.find(step) {

@@ -1,6 +1,7 @@
 //! The phrases that features may use, by what they speak of; a step knows no target, only verbs and capabilities.
 
 mod access;
+mod application;
 mod data;
 mod failure;
 mod faults;

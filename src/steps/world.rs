@@ -9,6 +9,7 @@ use crate::{
     case::{Case, Crash, Places},
     evidence::Evidence,
     steps::{
+        application::Applications,
         data::Data,
         failure::{Failure, Step},
         faults::FaultLog,
@@ -31,13 +32,20 @@ pub struct World {
     pub(super) fault: FaultLog,
     /// What any manifests' Redis keeps.
     pub(super) trial: Trial,
+    pub(super) applications: Applications,
 }
 
 impl World {
     /// The world of a case, before its first step.
     #[must_use]
     pub fn of(case: Case, places: Arc<Places>, evidence: Evidence) -> Self {
-        Self { stage: Stage::new(case, places, evidence), data: Data::default(), fault: FaultLog::default(), trial: Trial::default() }
+        Self {
+            stage: Stage::new(case, places, evidence),
+            data: Data::default(),
+            fault: FaultLog::default(),
+            trial: Trial::default(),
+            applications: Applications::default(),
+        }
     }
 
     /// Cucumber's own runner makes worlds out of nothing; ours never asks for that.

@@ -22,6 +22,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ("Writing data and checking what is left", &["data.rs"]),
     ("What Redis keeps at an event", &["survival/"]),
     ("Restarting Redis", &["faults/ending.rs", "faults/rollout.rs"]),
+    ("Your own application: requests, answers and restarts", &["application/"]),
     ("Stopping and draining nodes", &["faults/node.rs", "faults/eviction.rs", "faults/placement.rs"]),
     (
         "Making Redis unavailable",

@@ -39,7 +39,9 @@ impl Stage {
         let mut all = self.namespaces_in_no_file(objects).await?;
         all.extend(self.classes_in_no_file(objects).await?);
         match self.set() {
-            Ok(_) if !self.case.is_generic() => all.extend(with_servers_asleep(&self.databases()?, objects)),
+            Ok(_) if !self.case.is_generic() && !self.names_an_application() => {
+                all.extend(with_servers_asleep(&self.databases()?, objects));
+            }
             _ => all.extend_from_slice(objects),
         }
         let crashing = self.exporters_to_leave_out();
@@ -83,6 +85,12 @@ impl Stage {
         }
         applied.without_program.extend(crashing);
         Ok(applied)
+    }
+
+    /// Whether a step names a workload or sends to a Service. That application may need any other, so all start with Redis.
+    fn names_an_application(&self) -> bool {
+        let words = ["the workload ", " is sent to the Service ", " is called at "];
+        !self.case.is_built_in() && self.case.scenario.steps.iter().any(|step| words.iter().any(|words| step.value.contains(words)))
     }
 
     /// Whether the objects or the cluster hold something of no namespace.

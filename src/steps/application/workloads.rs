@@ -1,0 +1,130 @@
+//! Starts and restarts any workload, with proof that its processes are new.
+
+use super::names;
+use crate::{
+    fault::{Deletion, delete_pod, key_of, kill_container},
+    manifest::{ObjectKey, Workload, json::holds},
+    steps::{
+        Failure, Step, World,
+        stage::live::{describe, is_ending, is_of, restarts},
+    },
+    target::{ContainerRef, Kill},
+    wait::{Look, Until},
+};
+use cucumber::{given, then, when};
+use futures::future::try_join_all;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Waits until all pods of this Deployment, StatefulSet, DaemonSet or Pod are ready.
+#[given(expr = "the workload {string} is ready")]
+#[then(expr = "the workload {string} is ready")]
+async fn the_workload_is_ready(world: &mut World, name: String) -> Step {
+    let set = world.stage.set()?;
+    let (workload, _) = names::workload(&set, &name)?;
+    start(world, &workload).await?;
+    ready(world, &workload, |_| true).await.map(drop)
+}
+
+/// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones are ready.
+#[when(expr = "the workload {string} is restarted")]
+async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
+    let set = world.stage.set()?;
+    let (workload, _) = names::workload(&set, &name)?;
+    let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
+    try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder))).await?;
+    if workload.object.kind() == "Pod" {
+        target.apply(std::slice::from_ref(workload.object)).await?;
+    }
+    replaced(world, &workload, &old, |_, _| false).await
+}
+
+/// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and is ready.
+#[when(expr = "the workload {string} is killed")]
+async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
+    let set = world.stage.set()?;
+    let (workload, container) = names::workload(&set, &name)?;
+    let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
+    let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
+    try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
+    replaced(world, &workload, &old, |before, now| restarts(now, container) > restarts(before, container)).await
+}
+
+pub(super) fn container_in(pod: &Value, container: &str) -> ContainerRef {
+    let key = key_of(pod);
+    ContainerRef { namespace: key.namespace, pod: key.name, container: container.to_owned() }
+}
+
+/// The first time that a step names a workload: scales it up if it has no replicas, and waits until it is ready.
+pub(super) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
+    let key = workload.object.key();
+    if !world.applications.started.insert(key.clone()) {
+        return Ok(());
+    }
+    world.stage.has_a_program(&key, &key.name)?;
+    let target = world.stage.target().await?;
+    if target.get(&key).await?.is_some_and(|live| live["spec"]["replicas"] == 0) {
+        let (mut scaled, replicas) = (workload.object.clone(), workload.replicas().unwrap_or(1).max(1));
+        scaled.json["spec"]["replicas"] = json!(replicas);
+        target.apply(&[scaled]).await?;
+        world.stage.note(format!("{key} was scaled from 0 to {replicas}"));
+    }
+    ready(world, workload, |_| true).await.map(drop)
+}
+
+/// The pods of a workload, at least one. They need not be ready any more: Redis may be down on purpose.
+pub(super) async fn running(world: &mut World, workload: &Workload<'_>) -> Step<Vec<Value>> {
+    start(world, workload).await?;
+    let key = workload.object.key();
+    let mut pods = world.stage.target().await?.list("Pod", Some(&key.namespace)).await?;
+    pods.retain(|pod| is_of(pod, &key) && !is_ending(pod) && pod["status"]["phase"] == "Running");
+    if pods.is_empty() { ready(world, workload, |_| true).await } else { Ok(pods) }
+}
+
+/// Waits until each pod is new or has restarted, and records the proof.
+async fn replaced(world: &mut World, workload: &Workload<'_>, old: &[Value], has_restarted: impl Fn(&Value, &Value) -> bool) -> Step {
+    let is_new = |now: &Value| old.iter().all(|before| before["metadata"]["uid"] != now["metadata"]["uid"] || has_restarted(before, now));
+    let (key, new) = (workload.object.key(), ready(world, workload, is_new).await?);
+    let proof = |pods: &[Value]| -> Value {
+        pods.iter().map(|pod| json!({"uid": pod["metadata"]["uid"], "containers": pod["status"]["containerStatuses"]})).collect()
+    };
+    world.evidence().timeline("restart", json!({"workload": key.to_string(), "before": proof(old), "after": proof(&new)}));
+    // Without a probe, Redis is ready before it has loaded its data.
+    if world.stage.redis().is_ok_and(|redis| redis.workload == key) {
+        world.redis_becomes_ready(None).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the workload has all its pods, and each is ready and counts.
+async fn ready(world: &mut World, workload: &Workload<'_>, counts: impl Fn(&Value) -> bool) -> Step<Vec<Value>> {
+    let (key, target) = (workload.object.key(), world.stage.target().await?);
+    let until = Until::within(world.stage.patience() + probe_time(workload)).on(target.changes());
+    let pods = until.met::<_, Failure, _>(format!("the pods of {key} to be ready"), || async {
+        let live = target.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} was not applied")))?;
+        let wanted = live["spec"]["replicas"].as_u64().or(live["status"]["desiredNumberScheduled"].as_u64()).unwrap_or(1).max(1);
+        let mut pods = target.list("Pod", Some(&key.namespace)).await?;
+        pods.retain(|pod| is_of(pod, &key) && !is_ending(pod));
+        if pods.len() as u64 >= wanted && pods.iter().all(|pod| holds(pod, "Ready") && counts(pod)) {
+            return Ok(Look::Ready(pods));
+        }
+        Ok(Look::NotYet(describe(&pods, &target.list("Event", Some(&key.namespace)).await?, &key)))
+    });
+    world.stage.while_these_start(containers(workload), pods).await
+}
+
+/// The containers of a workload, for a wait that ends when one crash-loops.
+pub(super) fn containers(workload: &Workload<'_>) -> Vec<(ObjectKey, String)> {
+    workload.containers().map(|container| (workload.object.key(), container.name().to_owned())).collect()
+}
+
+/// The time that the probes allow for a start. A StatefulSet starts one pod after the other.
+fn probe_time(workload: &Workload<'_>) -> Duration {
+    let probes = workload.containers().flat_map(|container| ["startupProbe", "readinessProbe"].map(|probe| container.json.get(probe)));
+    let seconds = probes.flatten().map(|probe| {
+        let field = |name: &str, default| probe[name].as_u64().unwrap_or(default);
+        field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field("failureThreshold", 3)
+    });
+    let pods = workload.replicas().filter(|_| workload.object.kind() == "StatefulSet").unwrap_or(1).max(1);
+    Duration::from_secs(seconds.sum::<u64>() * pods)
+}
