@@ -100,8 +100,9 @@ impl Stage {
     pub(super) fn doubt_about_crash(&self, workload: &ObjectKey) -> Step<Option<String>> {
         let (set, is_redis) = (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));
         let is_password = |key: &ObjectKey| {
-            let entries = set.get(key).map(|object| map(&object.json, "/data"));
-            entries.is_some_and(|entries| !entries.is_empty() && entries.keys().all(|name| has_any(name, &CREDENTIALS)))
+            let fields = set.get(key).into_iter().flat_map(|object| ["/data", "/stringData"].map(|field| map(&object.json, field)));
+            let mut entries = fields.flat_map(serde_json::Map::keys).peekable();
+            entries.peek().is_some() && entries.all(|name| has_any(name, &CREDENTIALS))
         };
         Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply))
     }

@@ -1,12 +1,12 @@
 //! Gives the manifests of a system stand-ins for what is outside their files, and remembers what the files said.
 
 use crate::{
-    manifest::{Completed, ManifestSet, Object, ObjectKey, Roles, Surroundings, complete, is_built_in, left_alone},
+    manifest::{Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete, is_built_in, left_alone},
     steps::{
         Step,
         stage::{Stage, apply::classes},
     },
-    target::Manner,
+    target::{Capability, Manner},
 };
 use serde_json::{Value, json};
 use std::{
@@ -62,9 +62,22 @@ impl Stage {
         let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
         let mut stand_ins = StandIns { unapplied: self.unrelated(written)?, nodes, classes, ..StandIns::default() };
         let related: Vec<Object> = written.objects.iter().filter(|object| !stand_ins.unapplied.contains(&object.key())).cloned().collect();
-        let existing = self.created_by_earlier_steps(written).await?;
+        let mut existing = self.created_by_earlier_steps(written).await?;
+        // `apply` makes missing namespaces. An existing cluster has its own priority classes, and the run may not add any.
+        let mut named: BTreeSet<(&str, &str)> = related.iter().map(|object| ("Namespace", object.namespace())).collect();
+        if target.capability(Capability::StorageClasses).await.is_err() {
+            let classes =
+                written.workloads().filter_map(|workload| workload.object.str_at(&format!("{}/priorityClassName", workload.pod_spec())));
+            named.extend(classes.map(|name| ("PriorityClass", name)));
+        }
+        let named =
+            named.into_iter().map(|(kind, name)| Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default()));
+        existing.extend(by_key(named).into_iter().filter(|(key, _)| written.get(key).is_none()));
         let completed = stand_ins.complete(related.into_iter().chain(existing.values().cloned()).collect());
-        completed.remarks.into_iter().for_each(|remark| self.case.subject.remark(remark));
+        // Variants need the same stand-in at other lines, which a remark has in brackets.
+        let known = self.case.subject.remarks();
+        let is_new = |remark: &String| known.iter().all(|known| known.split(" (").next() != remark.split(" (").next());
+        completed.remarks.into_iter().filter(is_new).for_each(|remark| self.case.subject.remark(remark));
         let mut completed = by_key(completed.set.objects);
         completed.retain(|key, _| !existing.contains_key(key));
         let mut set = ManifestSet { objects: Vec::new(), remarks: written.remarks.clone() };
@@ -109,7 +122,7 @@ impl Stage {
                 {
                     let metadata = json!({ "name": key.name, "namespace": key.namespace });
                     let object = json!({ "apiVersion": "v1", "kind": key.kind, "metadata": metadata, "data": live["data"] });
-                    existing.insert(key, Object::made(object, crate::manifest::Place::default()));
+                    existing.insert(key, Object::made(object, Place::default()));
                 }
             }
         }
