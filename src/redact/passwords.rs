@@ -10,9 +10,10 @@ use regex::Regex;
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::LazyLock};
 
-/// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`.
-static REFERENCE: LazyLock<Regex> =
-    LazyLock::new(|| expression(r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|\$[({]?([A-Z_a-z][0-9A-Z_a-z]*)"));
+/// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`. The `$x` in `pa$x` is part of a password.
+static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
+    expression(r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})")
+});
 /// What stands in the place of a password and is none: a substitution, a placeholder, a pattern, a path, a URL, or the next option.
 static NO_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
     expression(concat!(
@@ -37,7 +38,8 @@ impl Search {
     pub(super) fn value(&mut self, name: &str, value: &Value) {
         match value {
             Value::String(text) => self.field(name, text),
-            Value::Number(number) => self.add(name, &number.to_string()),
+            // A variable never refers to a number in JSON.
+            Value::Number(number) if confidence(name) > Confidence::None => self.add(name, &number.to_string()),
             Value::Array(items) => {
                 self.arguments(items.iter());
                 items.iter().for_each(|item| self.value(name, item));
@@ -60,7 +62,7 @@ impl Search {
                     }
                 }
             }
-            Value::Null | Value::Bool(_) => {}
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
 
@@ -140,7 +142,10 @@ fn scalar(value: &Value) -> Option<String> {
 fn is_literal(value: &str) -> bool {
     !NO_PASSWORD.is_match(value)
         && !value.contains(REDACTED.trim_end_matches(']'))
-        && !is_listed("yes no true false on off none null enabled disabled optional required 0 1", &value.to_ascii_lowercase())
+        && !is_listed(
+            "yes no true false on off none null enabled disabled optional required 0 1 trust md5 scram-sha-256",
+            &value.to_ascii_lowercase(),
+        )
 }
 
 fn looks_generated(value: &str) -> bool {

@@ -144,7 +144,7 @@ fn what_only_speaks_of_passwords_stays_as_it_is() {
         "redis-server --requirepass \"$(cat /run/secrets/x)\"",
         "pw=$1; redis-cli --no-auth-warning -a \"$pw\" ping",
         "# masterauth <master-password>\npassword: '%%env_PASSWORD%%'",
-        "redis-cli --askpass info; psql --no-password shop",
+        "redis-cli --askpass info; psql --no-password shop; initdb --auth=scram-sha-256",
         "sed -i \"s/^requirepass .*/requirepass $X/\" redis.conf",
         "cp -a source target; echo x | tee -a redis6379.conf; [ \"$(redis-cli ping)\" = PONG -a ready = \"$x\" ]",
         "echo 'user default on nopass ~* &* +@all' >/data/users.acl",
@@ -167,4 +167,10 @@ fn a_log_gives_away_generated_passwords_and_keeps_its_words() {
     let redactor = Redactor::default();
     redactor.learn_from_output(b">>> 'requirepass \"c0mputed-at-start\" \"x\"'\npassword: missing\nAUTH refused");
     assert_eq!(redactor.text("c0mputed-at-start missing refused"), "[redacted] missing refused");
+}
+
+#[test]
+fn a_dollar_sign_in_a_password_makes_no_other_value_secret() {
+    let others = json!({"x": "left", "y": 12});
+    assert_eq!(knowing(&json!([{"password": "pa$x-$(y)"}, others])).json(others.clone()), others);
 }
