@@ -40,10 +40,22 @@ impl World {
     /// Whose Sentinels stood still since the master was lost. Who listens to one may have given it up for silent just when it published that,
     /// so that all are asked as well.
     async fn tilted_since(&mut self) -> Step<BTreeSet<String>> {
-        let mut tilted = self.group().await?.tilted().await?;
+        let (group, target) = (self.group().await?, self.stage.target().await?);
+        let mut tilted = group.tilted().await?;
+        // A Sentinel that is stalled right now cannot be asked. One on a lost node has no log either.
+        for member in group.watchers().await? {
+            if target.logs(&member.container, false).await.is_ok_and(|log| ends_tilted(&String::from_utf8_lossy(&log))) {
+                tilted.insert(member.as_sentinel());
+            }
+        }
         tilted.extend(tilts(&self.fault.observation(self.stage.evidence()).await?));
         Ok(tilted)
     }
+}
+
+/// Whether a Sentinel's log shows that it entered TILT mode and has not left it.
+fn ends_tilted(log: &str) -> bool {
+    log.rfind("+tilt #") > log.rfind("-tilt #")
 }
 
 /// Whose Sentinels were heard to say so.
@@ -83,5 +95,12 @@ mod tests {
         assert!(message.starts_with("the Sentinel of redis-1 and the Sentinel of redis-2 stood still"), "{message}");
         assert!(message.ends_with("; redis-0 is master still"), "{message}");
         assert_eq!(tilts(&heard("+sdown")).count(), 0);
+    }
+
+    #[test]
+    fn a_log_shows_whether_tilt_mode_still_lasts() {
+        let (entered, left) = ("# +tilt #tilt mode entered\n", "# -tilt #tilt mode exited\n");
+        assert!(ends_tilted(entered) && ends_tilted(&[entered, left, entered].concat()));
+        assert!(!ends_tilted("# +sdown master m") && !ends_tilted(&[entered, left].concat()));
     }
 }

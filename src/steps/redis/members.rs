@@ -47,7 +47,7 @@ impl Member {
     }
 
     /// What its Sentinel is called.
-    fn as_sentinel(&self) -> String {
+    pub(in crate::steps) fn as_sentinel(&self) -> String {
         format!("Sentinel of {}", self.name)
     }
 
