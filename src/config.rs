@@ -1,5 +1,7 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how registries are reached; unknown keys are errors.
 
+pub mod mcp;
+
 use crate::image::{ImageError, Registries};
 use bytesize::ByteSize;
 use serde::Deserialize;
@@ -21,6 +23,9 @@ pub struct Config {
     /// Image as the manifests name it → program on this machine that stands for it.
     #[serde(default)]
     pub images: BTreeMap<String, PathBuf>,
+    /// What cannot be discovered about the user's MCP servers.
+    #[serde(default)]
+    pub mcp: mcp::McpConfig,
     /// Where images come from.
     #[serde(default)]
     pub registries: RegistryConfig,
@@ -82,7 +87,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `images:` (image: program), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
+        "{place}: {problem}; a config file has `images:` (image: program), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
     )]
     Invalid {
         /// File, line and column.
@@ -200,6 +205,9 @@ mod tests {
     #[case::unknown_key("image:\n  a: b\n", "c.yaml:1:1", "image")]
     #[case::unknown_key_below("systems:\n  shop:\n    features: f\n    manifest: k\n", "c.yaml:4:5", "manifest")]
     #[case::missing_key("systems:\n  shop:\n    features: f\n", "c.yaml:", "manifests")]
+    #[case::unknown_server("mcp:\n  postgress: {}\n", "c.yaml:2:", "pdf-generator")]
+    #[case::unknown_placeholder("mcp:\n  minio:\n    environment:\n      A: '{hots}'\n", "c.yaml:", "unknown placeholder {hots}")]
+    #[case::unquoted_placeholder("mcp:\n  minio:\n    environment:\n      A: {host}\n", "c.yaml:", "needs quotes")]
     #[case::no_map("- a\n", "c.yaml:1:", "")]
     #[case::no_yaml("images: [\n", "c.yaml:", "")]
     #[case::same_key_twice("images: {}\nimages: {}\n", "c.yaml:2:1", "images")]

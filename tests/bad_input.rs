@@ -205,5 +205,5 @@ fn an_object_of_an_unknown_kind_stands_in_nobody_s_way() {
         assert_eq!(guarantee["scenarios"][0]["outcome"], "passed", "{guarantee}");
     }
     let told = report["remarks"].to_string();
-    assert!(told.contains("Flux") && told.contains("flux.yaml:1"), "{told}");
+    assert!(told.contains("1 object has nothing to do with Redis and was left alone: 1 Flux"), "{told}");
 }

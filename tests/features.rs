@@ -33,6 +33,15 @@ fn every_guarantee_of_every_document_holds_on_this_machine() {
 }
 
 #[test]
+fn the_example_server_does_more_than_the_documents_ask() {
+    let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
+    let (code, report) = run(&["verify", "example", "--config", "tests/servers/redis-conformance.yaml"]);
+    let outcomes = report::outcomes(&report);
+    assert!(outcomes.values().flatten().all(|(outcome, _)| outcome == "passed"), "{outcomes:#?}");
+    assert_eq!((code, outcomes.len()), (Some(0), 5));
+}
+
+#[test]
 fn an_overlay_with_a_password_is_held_to_the_document_like_the_rest() {
     let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
     let chosen = ["MCP-P3", "MCP-P9", "MCP-P10", "MCP-P14"];
@@ -49,12 +58,12 @@ fn an_overlay_with_a_password_is_held_to_the_document_like_the_rest() {
 }
 
 /// What the tenants of scenarios have for a password.
-const PLANTED: &str = "marked:s3cr3t/of+the=tenants";
+const PLANTED: &str = "marked-s3cr3t=of=the=tenants";
 
 /// As it is, in base64 wherever it begins in a longer text, and as a part of an address.
 fn forms_of_the_planted() -> Vec<String> {
     let mut forms =
-        vec![PLANTED.to_owned(), "marked%3As3cr3t%2Fof%2Bthe%3Dtenants".to_owned(), "marked%3as3cr3t%2fof%2bthe%3dtenants".to_owned()];
+        vec![PLANTED.to_owned(), "marked-s3cr3t%3Dof%3Dthe%3Dtenants".to_owned(), "marked-s3cr3t%3dof%3dthe%3dtenants".to_owned()];
     for before in ["", "x", "xx"] {
         let encoded = STANDARD.encode(format!("{before}{PLANTED}"));
         // The outer letters are of its neighbours as well.

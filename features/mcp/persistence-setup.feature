@@ -144,9 +144,9 @@ Feature: Redis persistence for the MCP servers
 
     Scenario Outline: the server is <ended>, and Redis is not
       Given Redis runs from the variant "emptydir"
-      And the tenant "acme" is registered at the "pdf-generator" server
-      When the "pdf-generator" server is <ended>
-      Then the "pdf-generator" server works for the tenant "acme" as before
+      And the tenant "acme" is registered at the "MCP" server
+      When the "MCP" server is <ended>
+      Then the "MCP" server works for the tenant "acme" as before
 
       Examples:
         | ended            |
@@ -155,9 +155,9 @@ Feature: Redis persistence for the MCP servers
 
     Scenario: the server is deleted, and Redis keeps its data on the claim
       Given Redis runs from the manifests
-      And the tenant "acme" is registered at the "pdf-generator" server
-      When the "pdf-generator" server is deleted
-      Then the "pdf-generator" server works for the tenant "acme" as before
+      And the tenant "acme" is registered at the "MCP" server
+      When the "MCP" server is deleted
+      Then the "MCP" server works for the tenant "acme" as before
 
   @MCP-P8
   Rule: A restart of the cluster keeps the data
@@ -183,7 +183,7 @@ Feature: Redis persistence for the MCP servers
         | minio         | 1        | 8002 |
         | pdf-generator | 2        | 8003 |
         | calculator    | N/A      | 8000 |
-      And the next available database in "REDIS_DATABASE_PATTERN.md" is 3
+      And the next available database in "REDIS_DATABASE_PATTERN.md" is not in use
 
     Scenario: the servers are configured as the document says
       Given the manifests
@@ -210,11 +210,27 @@ Feature: Redis persistence for the MCP servers
     Section "Adding a New Multi-Tenant Server". Its steps by themselves deploy nothing new, since none of them adds the file to the kustomization:
     refuted. The runbook has that line.
 
+    @unless:runbook:add-server
+    Scenario: a server from the template has a database of its own
+      Given Redis runs from the manifests
+      When the server "reports" is added from the template
+      And each server's tenants are written to the database that it is configured for
+      Then no server sees the keys of another
+
+    @unless:runbook:add-server
+    Scenario: a server from the template keeps its tenants
+      Given Redis runs from the manifests
+      When the server "reports" is added from the template
+      And the tenant "acme" is registered at the "reports" server
+      And the "reports" server is rolled out anew
+      Then the "reports" server works for the tenant "acme" as before
+
+    @if:runbook:add-server
     Scenario: the runbook's way
       Given Redis runs from the manifests
       When the runbook's "add-server" is carried out in a copy of the manifests
       And the tenant "acme" is registered at the "reports" server
-      Then database 3 holds the tenant "acme" of the "reports" server under "mcp:reports:tenant:acme", with everything that it was given
+      Then the "reports" server has stored the tenant "acme" as JSON with all its parameters
       And no two servers share a database
       And the table in "REDIS_DATABASE_PATTERN.md" says of each server what its manifests do
       When the "reports" server is rolled out anew

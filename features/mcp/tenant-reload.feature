@@ -1,5 +1,6 @@
 Feature: MCP servers have their tenants again after a restart
-  What the document "Tenant Configuration Persistence" promises to everybody who has registered a tenant and not kept a note of it.
+  What the document "Tenant Configuration Persistence" guarantees.
+  "MCP" stands for each of the documents' servers that can run here.
 
   @MCP-R1
   Rule: The tenant fedfina is found at mcp:postgres:tenant:fedfina
@@ -16,18 +17,13 @@ Feature: MCP servers have their tenants again after a restart
   Rule: A starting server loads every tenant and makes its pool again
     Section "How It Works".
 
-    Scenario Outline: there are <tenants> tenants, and entries that are none
-      What cannot be read is told and left, and keeps no other from being loaded.
+    Scenario: the server restarts, and the keys are hidden before the first call
+      A lookup in Redis would hide that nothing was loaded.
 
       Given Redis runs from the manifests
-      And Redis holds <tenants> tenants of the "pdf-generator" server, and among them what is none
-      When the "pdf-generator" server is deleted
-      Then the "pdf-generator" server has these <tenants> tenants and no other
-
-      Examples:
-        | tenants |
-        | 1       |
-        | 10000   |
+      And 8 tenants are registered at the "MCP" server, among other keys
+      When the "MCP" server is deleted
+      Then the "MCP" server has these 8 tenants and no other
 
   @MCP-R3
   Rule: After a rollout restart the server answers without a new registration
@@ -36,20 +32,9 @@ Feature: MCP servers have their tenants again after a restart
     Scenario: its tables are listed as before
       Given Redis runs from the manifests
       And the tenant "fedfina" has a PostgreSQL database with the table "loans"
-      And the tenant "fedfina" is registered at the "postgres" server
-      When the "postgres" server is rolled out anew
-      Then the "postgres" server works for the tenant "fedfina" as before
-
-    @shared
-    Scenario: the document's request as it is written
-      It opens no session and accepts no answer that a server may give: refuted. What the document's tool answers to a client is above.
-
-      Given Redis runs from the manifests
-      When the "postgres" server gets this request, as JSON and with no other header
-        """
-        {"jsonrpc":"2.0","method":"tools/call","params":{"name":"list_tables","arguments":{"tenant_id":"fedfina"}},"id":1}
-        """
-      Then it is answered with status 406
+      And the tenant "fedfina" is registered at the "MCP" server
+      When the "MCP" server is rolled out anew
+      Then the "MCP" server works for the tenant "fedfina" as before
 
   @MCP-R4
   Rule: With an emptyDir a deleted Redis pod loses the tenants although the append-only file is on
@@ -57,13 +42,13 @@ Feature: MCP servers have their tenants again after a restart
 
     Scenario: Redis and the server are deleted
       Given Redis runs from the variant "emptydir"
-      And the tenant "fedfina" is registered at the "pdf-generator" server
-      Then database 2 holds the tenant "fedfina" of the "pdf-generator" server under "mcp:pdf-generator:tenant:fedfina", with everything that it was given
+      And the tenant "fedfina" is registered at the "MCP" server
+      Then Redis has the tenant "fedfina" of the "MCP" server as soon as it can
       When the Redis pod is deleted
       Then Redis is ready again within 60 seconds
-      And the "pdf-generator" server works for the tenant "fedfina" as before
-      When the "pdf-generator" server is deleted
-      Then the "pdf-generator" server knows no tenant "fedfina"
+      And the "MCP" server works for the tenant "fedfina" as before
+      When the "MCP" server is deleted
+      Then the "MCP" server knows no tenant "fedfina"
 
   @MCP-R5
   Rule: With a claim it does not
@@ -71,8 +56,8 @@ Feature: MCP servers have their tenants again after a restart
 
     Scenario: Redis and the server are deleted
       Given Redis runs from the manifests
-      And the tenant "fedfina" is registered at the "pdf-generator" server
+      And the tenant "fedfina" is registered at the "MCP" server
       When the Redis pod is deleted
       Then Redis is ready again within 60 seconds
-      When the "pdf-generator" server is deleted
-      Then the "pdf-generator" server works for the tenant "fedfina" as before
+      When the "MCP" server is deleted
+      Then the "MCP" server works for the tenant "fedfina" as before

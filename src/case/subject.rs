@@ -1,7 +1,8 @@
 //! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
 
 use crate::{
-    manifest::{ManifestError, ManifestSet, Object, Place, Roles, roles::ContainerId},
+    config::mcp::McpConfig,
+    manifest::{ManifestError, ManifestSet, Object, Place, Roles, compose, neighbourhood, roles::ContainerId},
     spec::System,
     target::WithoutProgram,
     verdict::Cause,
@@ -43,6 +44,8 @@ pub(crate) struct Crash {
 pub struct Subject {
     /// The system.
     pub system: System,
+    /// What the config file says about its MCP servers.
+    pub(crate) mcp: McpConfig,
     /// Manifests that supply what the system's own do not contain, such as Secrets.
     with: Vec<PathBuf>,
     supplied: OnceCell<Rendered>,
@@ -63,8 +66,14 @@ impl Subject {
     /// The same, with manifests that supply what the system's own do not contain.
     #[must_use]
     pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
+        Self::configured(system, with, McpConfig::new())
+    }
+
+    /// The same, with settings for its MCP servers.
+    pub(crate) fn configured(system: System, with: Vec<PathBuf>, mcp: McpConfig) -> Arc<Self> {
         Arc::new(Self {
             system,
+            mcp,
             with,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
@@ -169,7 +178,21 @@ impl Subject {
             let rendered = async { self.supply(self.render(&overlay).await?).await }.await;
             return Variant::Overlay(overlay, rendered);
         }
-        Variant::Derived
+        let compose = if name == "compose" { self.compose_project().await } else { None };
+        compose.unwrap_or(Variant::Derived)
+    }
+
+    /// The Compose file beside the manifests. Services that it builds run the images of the manifests.
+    async fn compose_project(&self) -> Option<Variant> {
+        let folder =
+            neighbourhood(&self.system.tree).into_iter().find(|folder| folder.is_dir() && !compose::files_of(folder).is_empty())?;
+        let set = self.manifests().await.unwrap_or_default();
+        let mut images = BTreeMap::new();
+        for container in set.workloads().flat_map(|workload| workload.containers()) {
+            images.extend(container.ports().into_iter().filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))));
+        }
+        let project = compose::load_with_images(&folder, images).await.transpose()?;
+        Some(Variant::Overlay(folder, project.map(Arc::new).map_err(Arc::new)))
     }
 
     /// A set given by its path.

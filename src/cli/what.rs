@@ -112,7 +112,9 @@ impl What {
             let folder = path.parent().map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder });
             folder.filter(|_| is_compose).map_or_else(|| manifest::home(&path), Path::to_path_buf)
         });
-        trees.chain(self.with.iter().chain(&self.values).cloned()).collect()
+        let beside = self.manifests.iter().flat_map(|path| manifest::neighbourhood(path)).filter(|folder| folder.is_dir());
+        let beside = beside.flat_map(|folder| manifest::compose::files_of(&folder).into_iter().chain([folder.join("template/k8s")]));
+        trees.chain(beside.filter(|path| path.exists())).chain(self.with.iter().chain(&self.values).cloned()).collect()
     }
 
     /// The same with another name.
@@ -238,7 +240,7 @@ impl What {
                 return Err(Problem::usage(format!("{} has no guarantee {wanted}; {hint}", names.join(" and "))));
             }
         }
-        Ok(systems.into_iter().map(|system| Subject::supplied(system, self.with.clone())).collect())
+        Ok(systems.into_iter().map(|system| Subject::configured(system, self.with.clone(), config.mcp.clone())).collect())
     }
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<System, Problem> {

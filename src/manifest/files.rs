@@ -106,7 +106,7 @@ fn is_manifest_name(path: &Path) -> bool {
 }
 
 /// The kustomization file of a folder.
-pub(super) fn kustomization_in(folder: &Path) -> Option<PathBuf> {
+pub(crate) fn kustomization_in(folder: &Path) -> Option<PathBuf> {
     ["kustomization.yaml", "kustomization.yml", "Kustomization"].iter().map(|name| folder.join(name)).find(|path| path.is_file())
 }
 

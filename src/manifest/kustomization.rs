@@ -130,6 +130,15 @@ pub fn home(folder: &Path) -> PathBuf {
     }
 }
 
+/// The folders in which a document's other files may be, nearest first: the manifests' own, their [`home`], and the one above that,
+/// unless it is outside the repository.
+pub(crate) fn neighbourhood(manifests: &Path) -> Vec<PathBuf> {
+    let own = if manifests.is_file() { manifests.with_file_name(".") } else { manifests.to_owned() };
+    let home = home(&own);
+    let above = (!home.join(".git").exists()).then(|| if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") });
+    [own, home].into_iter().chain(above).map(|folder| folder.components().collect()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

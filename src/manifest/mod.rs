@@ -1,7 +1,7 @@
 //! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line and column.
 
 mod compat;
-mod compose;
+pub(crate) mod compose;
 mod difference;
 mod encoding;
 mod error;
@@ -63,6 +63,8 @@ pub use self::{
     yaml::embedded,
 };
 pub use error::ManifestError;
+pub(crate) use files::kustomization_in;
+pub(crate) use kustomization::neighbourhood;
 pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -19,6 +19,8 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
             servers.entry(server).or_default().push(guarantee);
         }
     }
+    // It is the backend of a test tenant, and replaces none of the user's images.
+    servers.remove("object-store");
     let servers = servers.into_iter().map(|(server, guarantees)| (guarantees, server)).collect();
     [("Where the document is wrong", refuted), ("Tested with our example servers, not with your images", servers)]
         .into_iter()

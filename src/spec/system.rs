@@ -1,6 +1,7 @@
 //! Which systems there are: a name, its features and its reference manifests.
 
 use super::{Document, SpecError, conditions::Conditions};
+use crate::manifest::kustomization_in;
 use std::path::{Path, PathBuf};
 
 /// Something that promises: a name with features and manifests.
@@ -45,6 +46,11 @@ impl System {
     pub fn find(name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
         if let Some((_, entry)) = BUILT_IN.iter().find(|(system, _)| *system == name) {
             let tree = manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf);
+            // At the top of a repository, the template and the other overlays are not meant to be applied.
+            let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| tree.join(folder).is_dir())
+                && tree.join("k8s").is_dir()
+                && kustomization_in(&tree).is_none();
+            let tree = if is_repository { tree.join("k8s") } else { tree };
             let mut documents = Document::read_all(&home.join("features").join(name))?;
             Conditions::of(&tree, &home.join("k8s").join(name))?.select(&mut documents);
             let named = tree.join(entry);

@@ -1,106 +1,23 @@
-//! Phrases about the servers that share a Redis: their databases, ports and the table that says which.
+//! Phrases about the servers that share a Redis: their databases and ports.
 
 pub(super) mod bus;
 pub(super) mod cache;
+mod tables;
+mod template;
 pub(super) mod tenants;
 
 use crate::{
     manifest::{Place, Workload},
-    runbook::{Document, Row},
     steps::{
         Failure, Step, World,
         servers::tenants::nobody_on,
-        stage::{
-            Stage,
-            servers::{Server, Where, services, targets, variable},
-        },
+        stage::servers::{CALCULATOR, Server, Where, services, targets, variable},
     },
     traffic::{Endpoint, Secret},
 };
 use cucumber::{gherkin, then, when};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Compares a table in this Markdown file, which belongs to the manifests, with the table below the phrase.
-#[then(expr = "the table in {string} reads")]
-async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> Step {
-    let (path, text) = world.stage.tree_file(&name).await?;
-    let expected = rows(step)?;
-    let header = expected.first().cloned().unwrap_or_default();
-    let markdown = Document::parse(&text, &path);
-    let columns: Vec<&str> = header.iter().map(String::as_str).collect();
-    let Some(table) = markdown.table(&columns) else {
-        return Err(Failure::violated(format!("{} has no table with the columns {}", path.display(), header.join(", "))));
-    };
-    for row in &expected[1..] {
-        let cell = |found: &Row, column: &str| table.column(column).map(|column| found.cell(column).to_owned()).unwrap_or_default();
-        let Some(found) = table.rows.iter().find(|found| cell(found, columns[0]) == row[0]) else {
-            return Err(Failure::violated(format!("{} has no row for {}", path.display(), row[0])));
-        };
-        for (column, expected) in columns.iter().zip(row) {
-            let says = cell(found, column);
-            if says != *expected {
-                return Err(Failure::violated(format!(
-                    "{} says {says} under {column} for {} where the document says {expected}",
-                    found.place, row[0]
-                )));
-            }
-        }
-    }
-    // What the document's rows say is no help where another row says the same of another server.
-    for column in columns.iter().filter_map(|column| table.column(column)) {
-        let mut seen: BTreeMap<&str, &Row> = BTreeMap::new();
-        for row in table.rows.iter().filter(|row| row.cell(column).bytes().any(|byte| byte.is_ascii_alphanumeric())) {
-            let cell = row.cell(column);
-            if cell.eq_ignore_ascii_case("n/a") || cell.eq_ignore_ascii_case("none") {
-                continue;
-            }
-            if let Some(other) = seen.insert(cell, row) {
-                return Err(Failure::violated(format!("{} says {cell} a second time, after {}", row.place, other.place)));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// This Markdown file must name this number as the next free database, and no server may use it yet.
-#[then(expr = "the next available database in {string} is {int}")]
-async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> Step {
-    let (path, text) = world.stage.tree_file(&name).await?;
-    let said = text.lines().enumerate().find_map(|(line, words)| {
-        let words = words.to_lowercase();
-        let (_, after) = words.split_once("next available")?;
-        let digits: String = after.chars().skip_while(|letter| !letter.is_ascii_digit()).take_while(char::is_ascii_digit).collect();
-        digits.parse::<u64>().ok().map(|number| (line + 1, number))
-    });
-    let Some((line, number)) = said else {
-        return Err(Failure::violated(format!("{} does not say which number is the next available", path.display())));
-    };
-    if number != expected {
-        let place = Place { line: line as u64, ..Place::of_file(&path) };
-        return Err(Failure::violated_at(place, format!("the next is said to be {number}, where the document says {expected}")));
-    }
-    // The page must not contradict itself.
-    let markdown = Document::parse(&text, &path);
-    let taken = markdown.table(&["Redis DB"]).and_then(|table| {
-        let column = table.column("Redis DB")?;
-        table.rows.iter().find(|row| row.cell(column).trim().parse() == Ok(number))
-    });
-    if let Some(row) = taken {
-        return Err(Failure::violated_at(
-            row.place.clone(),
-            format!("{number} is said to be the next available, and the table gives it away"),
-        ));
-    }
-    let taken: Vec<u64> = world.stage.databases()?.into_iter().filter_map(|server| server.database).collect();
-    if taken.contains(&number) {
-        return Err(Failure::violated_at(
-            Place { line: line as u64, ..Place::of_file(&path) },
-            format!("{number} is not available: a server uses it already"),
-        ));
-    }
-    Ok(())
-}
 
 /// The table below a phrase, its header first; each row has as many cells.
 pub(super) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
@@ -111,8 +28,6 @@ pub(super) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
     }
 }
 
-impl Stage {}
-
 fn listed(places: &[Place]) -> String {
     places.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
 }
@@ -121,9 +36,10 @@ fn listed(places: &[Place]) -> String {
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
     world.stage.needs_real_databases()?;
-    let (servers, mut missing) = (world.stage.databases()?, None);
+    let (servers, mut missing, mut listed) = (world.stage.databases()?, None, Vec::new());
     for row in &rows(step)?[1..] {
         let port: u64 = row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
+        listed.push(port);
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
             // What the others do counts more than that one is not here.
             let nobody = nobody_on(world.stage.set()?.as_ref(), port);
@@ -152,8 +68,10 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         }
     }
     let mut users: BTreeMap<u64, String> = BTreeMap::new();
-    for server in &servers {
-        for port in server.ports.iter().copied().collect::<BTreeSet<u64>>() {
+    for server in servers.iter().filter(|server| server.database.is_some() || server.ports.contains(&CALCULATOR)) {
+        // Other ports, such as one for metrics, may be the same for all.
+        for port in server.ports.iter().copied().filter(|port| listed.contains(port) || server.ports.len() == 1).collect::<BTreeSet<u64>>()
+        {
             let name = server.workload.key().to_string();
             if let Some(other) = users.insert(port, name.clone()) {
                 return Err(Failure::violated(format!("port {port} is used by {other} and {name}")));
@@ -161,33 +79,6 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         }
     }
     missing.map_or(Ok(()), Err)
-}
-
-/// The columns `Port` and `Redis DB` in this Markdown file must agree with the manifests of every server.
-#[then(expr = "the table in {string} says of each server what its manifests do")]
-async fn the_table_says_what_the_manifests_do(world: &mut World, name: String) -> Step {
-    let (path, text) = world.stage.tree_file(&name).await?;
-    let markdown = Document::parse(&text, &path);
-    let table = markdown.table(&["Redis DB", "Port"]);
-    let Some((table, database, port)) = table.and_then(|table| Some((table, table.column("Redis DB")?, table.column("Port")?))) else {
-        return Err(Failure::violated(format!("{} has no table with the columns Redis DB and Port", path.display())));
-    };
-    for server in world.stage.databases()? {
-        let Some(number) = server.database else { continue };
-        let workload = server.workload.key();
-        let of_it = |row: &&Row| server.ports.iter().any(|known| row.cell(port).trim() == known.to_string());
-        let Some(row) = table.rows.iter().find(of_it) else {
-            return Err(Failure::violated_at(
-                server.place,
-                format!("{} has no row for {workload}, which uses database {number}", path.display()),
-            ));
-        };
-        if row.cell(database).trim() != number.to_string() {
-            let said = row.cell(database);
-            return Err(Failure::violated_at(server.place, format!("{workload} uses database {number}, where {} says {said}", row.place)));
-        }
-    }
-    Ok(())
 }
 
 /// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur twice.

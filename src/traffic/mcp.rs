@@ -1,13 +1,14 @@
 //! Calls tools of MCP servers as their own clients do: rmcp's client, whose HTTP goes through the client pod.
 
-use super::{Client, HttpAnswer, HttpRequest, TrafficError};
+use super::{Client, HttpAnswer, HttpRequest, Limits, TrafficError};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use http::{HeaderName, HeaderValue};
 use rmcp::{
-    ServiceError, ServiceExt as _,
+    Peer, RoleClient, ServiceError, ServiceExt as _,
     model::{CallToolRequestParams, CallToolResult, ClientConfig, ClientJsonRpcMessage, ServerJsonRpcMessage},
+    service::ClientInitializeError,
     transport::{
-        StreamableHttpClientTransport,
+        DynamicTransportError, StreamableHttpClientTransport,
         streamable_http_client::{
             SseError, StreamableHttpClient, StreamableHttpClientTransportConfig, StreamableHttpError, StreamableHttpPostResponse,
         },
@@ -15,9 +16,17 @@ use rmcp::{
 };
 use serde_json::Value;
 use sse_stream::{Sse, SseStream};
-use std::{collections::HashMap, convert::Infallible, fmt, io::Cursor, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    convert::Infallible,
+    fmt,
+    io::Cursor,
+    sync::Arc,
+};
 
 const SESSION: &str = "mcp-session-id";
+/// Longer than the 30 seconds for which connection pools usually wait for a database.
+const LIMITS: Limits = Limits { answer_ms: 45_000, ..Limits::PATIENT };
 
 /// What became of a call.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,39 +52,122 @@ impl fmt::Display for Called {
     }
 }
 
+/// Where a server speaks MCP's Streamable HTTP.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct McpEndpoint {
+    /// `http://host:port/path`.
+    pub url: String,
+    /// Sent with every request.
+    pub headers: BTreeMap<String, String>,
+}
+
+/// A tool that a server offers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tool {
+    /// Its name.
+    pub name: String,
+    /// The JSON Schema of its arguments.
+    pub input_schema: Value,
+}
+
+/// The result of `tools/list`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Listed {
+    /// The tools of all pages.
+    Tools(Vec<Tool>),
+    /// An HTTP server answers, but not with MCP. Waiting does not help.
+    Rejected {
+        /// The HTTP status.
+        status: u16,
+        /// The status and the start of the body.
+        reason: String,
+    },
+    /// No answer came, or a server error.
+    Unreached(String),
+}
+
 impl Client {
     /// Opens a session with the server at `http://host:port/path`, calls one of its tools and ends the session.
     ///
     /// # Errors
     /// The agent is gone.
     pub async fn call_tool(&self, url: &str, tool: &str, arguments: Value) -> Result<Called, TrafficError> {
-        let called = self.session(url, tool, arguments).await;
-        if let Called::Unreached(how) | Called::Failed(how) = &called
-            && self.has_ended()
-        {
-            return Err(TrafficError::Ended { doing: format!("{tool} at {url}"), how: how.clone() });
-        }
-        Ok(called)
+        self.call_tool_at(&McpEndpoint { url: url.to_owned(), headers: BTreeMap::new() }, tool, arguments).await
     }
 
-    async fn session(&self, url: &str, tool: &str, arguments: Value) -> Called {
-        let config = StreamableHttpClientTransportConfig::with_uri(url);
-        let transport = StreamableHttpClientTransport::with_client(ThroughPod(self.clone()), config);
-        let mut session = match ClientConfig::default().serve(transport).await {
-            Ok(session) => session,
-            Err(error) => return Called::Unreached(error.to_string()),
-        };
+    /// The same with headers.
+    ///
+    /// # Errors
+    /// The agent is gone.
+    pub async fn call_tool_at(&self, endpoint: &McpEndpoint, tool: &str, arguments: Value) -> Result<Called, TrafficError> {
         let mut call = CallToolRequestParams::new(tool.to_owned());
         if let Value::Object(arguments) = arguments {
             call = call.with_arguments(arguments);
         }
-        let answer = session.call_tool(call).await;
-        let ended = session.close().await;
-        match (answer, ended) {
-            (Ok(answer), Ok(_)) => answered(&answer),
-            (Ok(_), Err(error)) => Called::Failed(format!("the session does not end: {error}")),
-            (Err(ServiceError::McpError(error)), _) => Called::Refused(format!("{} ({})", error.message, error.code.0)),
-            (Err(error), _) => Called::Failed(error.to_string()),
+        Ok(match self.in_session(endpoint, |peer| async move { peer.call_tool(call).await }).await? {
+            Ok(Ok(answer)) => answered(&answer),
+            Ok(Err(ServiceError::McpError(error))) => Called::Refused(format!("{} ({})", error.message, error.code.0)),
+            Ok(Err(error)) => Called::Failed(HttpFailure::of_request(error).reason),
+            Err(failure) => Called::Unreached(failure.reason),
+        })
+    }
+
+    /// Asks the server for its tools.
+    ///
+    /// # Errors
+    /// The agent is gone.
+    pub async fn list_tools(&self, endpoint: &McpEndpoint) -> Result<Listed, TrafficError> {
+        let tool = |tool: rmcp::model::Tool| Tool { name: tool.name.into(), input_schema: tool.input_schema.as_ref().clone().into() };
+        let listed = self.in_session(endpoint, |peer| async move { peer.list_all_tools().await }).await?;
+        Ok(match listed.and_then(|answer| answer.map_err(HttpFailure::of_request)) {
+            Ok(tools) => Listed::Tools(tools.into_iter().map(tool).collect()),
+            Err(HttpFailure { status: Some(status @ ..500), reason }) => Listed::Rejected { status, reason },
+            Err(failure) => Listed::Unreached(failure.reason),
+        })
+    }
+
+    /// The inner error is why no session was opened.
+    async fn in_session<F: Future>(
+        &self,
+        endpoint: &McpEndpoint,
+        request: impl FnOnce(Peer<RoleClient>) -> F,
+    ) -> Result<Result<F::Output, HttpFailure>, TrafficError> {
+        let config = StreamableHttpClientTransportConfig::with_uri(endpoint.url.as_str());
+        let transport = StreamableHttpClientTransport::with_client(ThroughPod(self.clone(), endpoint.headers.clone()), config);
+        let doing = format!("a request to {}", endpoint.url);
+        let answer = match ClientConfig::default().serve(transport).await {
+            Ok(mut session) => {
+                let answer = request(session.peer().clone()).await;
+                session.close().await.map_err(|error| TrafficError::Agent { doing: doing.clone(), reason: error.to_string() })?;
+                Ok(answer)
+            }
+            Err(ClientInitializeError::TransportError { error, .. }) => Err(HttpFailure::of_transport(error)),
+            Err(error) => Err(HttpFailure { status: None, reason: error.to_string() }),
+        };
+        if self.has_ended() { Err(TrafficError::Ended { doing, how: "the client pod is gone".into() }) } else { Ok(answer) }
+    }
+}
+
+/// Why a request got no MCP answer. rmcp's own messages contain the names of Rust types.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+struct HttpFailure {
+    status: Option<u16>,
+    reason: String,
+}
+
+impl HttpFailure {
+    fn of_transport(DynamicTransportError { error, .. }: DynamicTransportError) -> Self {
+        match error.downcast_ref::<Problem>() {
+            Some(StreamableHttpError::Client(failure)) => failure.clone(),
+            _ => Self { status: None, reason: error.to_string() },
+        }
+    }
+
+    fn of_request(error: ServiceError) -> Self {
+        match error {
+            ServiceError::TransportSend(error) => Self::of_transport(error),
+            other => Self { status: None, reason: other.to_string() },
         }
     }
 }
@@ -90,9 +182,9 @@ fn answered(answer: &CallToolResult) -> Called {
 
 /// rmcp's way to a server: each request through the agent in the client pod, whose answers come whole.
 #[derive(Clone)]
-struct ThroughPod(Client);
+struct ThroughPod(Client, BTreeMap<String, String>);
 
-type Problem = StreamableHttpError<TrafficError>;
+type Problem = StreamableHttpError<HttpFailure>;
 
 impl ThroughPod {
     async fn send(
@@ -107,9 +199,20 @@ impl ThroughPod {
         let mut headers: Vec<(String, String)> = headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
         headers.push(("Accept".into(), "application/json, text/event-stream".into()));
         headers.extend(session.map(|session| (SESSION.into(), session.into())));
-        let request = HttpRequest { method: method.into(), url: url.into(), headers, body, ..HttpRequest::default() };
-        let answer = self.0.http(&request).await.map_err(StreamableHttpError::Client)?;
-        answer.map_err(|reason| StreamableHttpError::UnexpectedServerResponse(reason.into()))
+        headers.extend(self.1.clone());
+        let mut request = HttpRequest { method: method.into(), url: url.into(), headers, body, limits: LIMITS };
+        let answer = self.exchange(&request).await?;
+        // Many frameworks redirect between `/mcp` and `/mcp/`. No other redirect is followed.
+        if !matches!(answer.status, 307 | 308) {
+            return Ok(answer);
+        }
+        request.url = url.strip_suffix('/').map_or_else(|| format!("{url}/"), ToOwned::to_owned);
+        self.exchange(&request).await
+    }
+
+    async fn exchange(&self, request: &HttpRequest) -> Result<HttpAnswer, Problem> {
+        let answer = self.0.http(request).await.unwrap_or_else(|error| Err(error.to_string()));
+        answer.map_err(|reason| StreamableHttpError::Client(HttpFailure { status: None, reason }))
     }
 }
 
@@ -118,7 +221,7 @@ fn header<'answer>(answer: &'answer HttpAnswer, name: &str) -> Option<&'answer s
 }
 
 impl StreamableHttpClient for ThroughPod {
-    type Error = TrafficError;
+    type Error = HttpFailure;
 
     async fn post_message(
         &self,
@@ -132,6 +235,7 @@ impl StreamableHttpClient for ThroughPod {
         let session = header(&answer, SESSION).map(ToOwned::to_owned);
         match answer.status {
             202 | 204 => return Ok(StreamableHttpPostResponse::Accepted),
+            200 if matches!(message, ClientJsonRpcMessage::Notification(_)) => return Ok(StreamableHttpPostResponse::Accepted),
             404 if session_id.is_some() => return Err(StreamableHttpError::SessionExpired),
             _ => {}
         }
@@ -140,10 +244,11 @@ impl StreamableHttpClient for ThroughPod {
             return Ok(StreamableHttpPostResponse::Sse(SseStream::from_bytes_stream(Box::pin(body)).boxed(), session));
         }
         match serde_json::from_slice::<ServerJsonRpcMessage>(&answer.body) {
-            Ok(message) => Ok(StreamableHttpPostResponse::Json(message, session)),
-            Err(_) => {
-                let text = String::from_utf8_lossy(&answer.body);
-                Err(StreamableHttpError::UnexpectedServerResponse(format!("status {}: {text}", answer.status).into()))
+            Ok(message) if !matches!(answer.status, 401 | 403 | 404 | 421) => Ok(StreamableHttpPostResponse::Json(message, session)),
+            _ => {
+                let start: String = String::from_utf8_lossy(&answer.body).chars().take(200).collect();
+                let reason = format!("status {}: {}", answer.status, start.split_whitespace().collect::<Vec<_>>().join(" "));
+                Err(StreamableHttpError::Client(HttpFailure { status: Some(answer.status), reason }))
             }
         }
     }

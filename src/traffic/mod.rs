@@ -28,7 +28,7 @@ pub use comparison::{Comparison, Difference, Loss};
 pub use endpoint::{Endpoint, NotAnEndpoint, Secret, Sentinels};
 pub use error::TrafficError;
 pub use ledger::{Ledger, Planned, Write, json_lines};
-pub use mcp::Called;
+pub use mcp::{Called, Listed, McpEndpoint, Tool};
 pub use observation::{Observable, Observation, Observing, Published, Span, TwoWritable};
 pub use outage::Outage;
 pub use workload::{Kind, Workload};

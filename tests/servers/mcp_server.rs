@@ -56,6 +56,8 @@ fn tenants_are_there_after_a_restart_and_nobody_reads_their_secrets() {
     let (_server, web) = server("pdf-generator", port, folder.path());
     let answer = call(web, "generate_document", &json!({ "tenant_id": "a:b*" }));
     assert_eq!(answer["result"]["structuredContent"], json!({ "tenant_id": "a:b*", "items": ["of a"] }));
+    let unknown = call(web, "generate_document", &json!({ "tenant_id": "stranger" }));
+    assert!(unknown["result"]["isError"] == true && unknown.to_string().contains("stranger"), "{unknown}");
     for id in ["", &"x".repeat(256)] {
         let refused = call(web, "register_tenant", &json!({ "tenant_id": id, "template": "", "api_key": SECRET }));
         assert_eq!(refused["result"]["isError"], true, "{refused}");

@@ -47,6 +47,11 @@ struct Project {
 
 /// The set of a Compose file, or of a folder that has one; `None` where there is none.
 pub(super) async fn load(path: &Path) -> Result<Option<ManifestSet>, ManifestError> {
+    load_with_images(path, BTreeMap::new()).await
+}
+
+/// The same, where a service without an image gets the one that `images` has for its port.
+pub(crate) async fn load_with_images(path: &Path, images: BTreeMap<u16, String>) -> Result<Option<ManifestSet>, ManifestError> {
     let files = files_of(path);
     let Some(first) = files.first() else { return Ok(None) };
     let folder = first.parent().unwrap_or(Path::new("")).to_owned();
@@ -58,17 +63,29 @@ pub(super) async fn load(path: &Path) -> Result<Option<ManifestSet>, ManifestErr
     written.check()?;
     let resolved = if path == Path::new(STANDARD_INPUT) { None } else { client::resolve(&files, &written).await? };
     blocking(path, move || {
-        let ((model, remarks), left_out) = match resolved {
+        let ((mut model, mut remarks), left_out) = match resolved {
             Some(resolved) => (resolved, LeftOut::new()),
             None => written.as_it_is(),
         };
+        for (name, service) in model["services"]
+            .as_object_mut()
+            .into_iter()
+            .flatten()
+            .filter(|(name, service)| service["image"].is_null() && !left_out.contains_key(*name))
+        {
+            if let Some(image) = list(service, "/ports").iter().flat_map(Port::all).find_map(|port| images.get(&port.target)) {
+                service["image"] = json!(image);
+                let words = format!("{name} is not built: it runs {image}, which the manifests have for its port");
+                remarks.push((written.place(&format!("/services/{name}/build"), ""), words));
+            }
+        }
         Project { model: unescaped(model), written, folder }.into_set(remarks, left_out).map(Some)
     })
     .await
 }
 
 /// The files that Docker Compose reads for a path, the one that overrides the other last.
-fn files_of(path: &Path) -> Vec<PathBuf> {
+pub(crate) fn files_of(path: &Path) -> Vec<PathBuf> {
     if !path.is_dir() {
         return vec![path.to_owned()];
     }

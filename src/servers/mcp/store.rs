@@ -76,7 +76,11 @@ impl Store {
             Some(Mistake::OtherPrefix) => format!("{}:tenant:", settings.name),
             _ => format!("mcp:{}:tenant:", settings.name),
         };
-        let pattern = if settings.mistake == Some(Mistake::TakesAllKeys) { "*".into() } else { format!("{prefix}*") };
+        let pattern = if matches!(settings.mistake, Some(Mistake::TakesAllKeys | Mistake::StopsAtABadEntry)) {
+            "*".into()
+        } else {
+            format!("{prefix}*")
+        };
         Ok(Self {
             client,
             prefix,

@@ -64,7 +64,7 @@ impl<F: Face> Tenants<F> {
 
     /// Loads all tenants: Redis' first, then the environment's, which win.
     pub(crate) async fn begin(&self) {
-        if self.mistake != Some(Mistake::Forgets)
+        if !matches!(self.mistake, Some(Mistake::Forgets | Mistake::LoadsLazily))
             && let Err(trouble) = self.load().await
         {
             warn(&json!({ "tenants": "not loaded from Redis", "reason": trouble.to_string() }));
@@ -161,10 +161,11 @@ impl<F: Face> Tenants<F> {
         }
         let _alone = self.registering.lock().await;
         let pool = F::open(&parameters)?;
-        if self.mistake != Some(Mistake::AsksNoDatabase) {
-            F::work(&pool).await.with_context(|| format!("what the tenant {id:?} has cannot be reached, so it is not registered"))?;
-        }
         let text = self.text(&parameters);
+        if self.mistake == Some(Mistake::AsksNoDatabase) {
+            self.store.save(&id, &text).await.map_err(|trouble| anyhow!("{trouble}"))?;
+        }
+        F::work(&pool).await.with_context(|| format!("what the tenant {id:?} has cannot be reached, so it is not registered"))?;
         let before = self.loaded.write().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), Tenant { parameters, pool });
         match self.store.save(&id, &text).await {
             Err(trouble @ Trouble::Away(_)) => {

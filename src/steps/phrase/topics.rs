@@ -59,7 +59,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
     ("Applications that cache in Redis", &["servers/cache/"]),
     ("Job queues", &["servers/bus.rs"]),
-    ("MCP servers and their databases", &["servers.rs"]),
+    ("MCP servers and their databases", &["servers.rs", "servers/tables.rs", "servers/template.rs"]),
     ("Tenants of MCP servers", &["servers/tenants/"]),
 ];
 

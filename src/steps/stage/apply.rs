@@ -69,6 +69,10 @@ impl Stage {
         };
         for without in &applied.without_program {
             let WithoutProgram { owner, container, image, reason } = without;
+            // A step that starts such a workload says so itself.
+            if all.iter().any(|object| object.json["spec"]["replicas"] == 0 && object.key() == *owner) {
+                continue;
+            }
             // Without them no step goes on, and the first says why.
             if reason.is_some() && needed.iter().any(|(workload, name)| workload == owner && name == container) {
                 continue;

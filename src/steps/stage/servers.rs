@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// Where the document says that each server answers, and which database it uses unless it is told another.
 pub(in crate::steps) const SERVERS: [(&str, u64, u64); 3] = [("postgres", 8001, 0), ("minio", 8002, 1), ("pdf-generator", 8003, 2)];
 /// Where the server answers that has no tenants.
-const CALCULATOR: u64 = 8000;
+pub(in crate::steps) const CALCULATOR: u64 = 8000;
 
 /// A server as its manifests configure it.
 #[derive(Clone, Debug)]
@@ -41,7 +41,11 @@ impl Stage {
         let servers = servers.map(|workload| {
             let (database, place) = database(&set, &workload).unzip();
             let place = place.unwrap_or_else(|| workload.object.place.clone());
-            Server { ports: ports(&set, &workload), database, place, redis: redis_of(&set, &workload), workload: workload.object.clone() }
+            let ports = ports(&set, &workload);
+            // The documents give these two a default.
+            let by_default = SERVERS[..2].iter().find(|(name, port, _)| ports.contains(port) && workload.object.name().contains(name));
+            let database = database.or(by_default.map(|(.., database)| *database));
+            Server { ports, database, place, redis: redis_of(&set, &workload), workload: workload.object.clone() }
         });
         Ok(servers.filter(|server| !server.ports.is_empty()).collect())
     }
@@ -121,9 +125,12 @@ pub(in crate::steps) fn targets(services: &[&Object], workload: &Workload<'_>, p
 /// The objects with servers that have no pod yet: most scenarios speak of Redis alone, and start none.
 pub(in crate::steps) fn with_servers_asleep(all: &[Server], objects: &[Object]) -> Vec<Object> {
     let is_known = |port: &u64| *port == CALCULATOR || SERVERS.iter().any(|(_, known, _)| known == port);
+    let has_known = all.iter().any(|server| server.database.is_some() && server.ports.iter().any(is_known));
+    let is_sibling =
+        |server: &Server| has_known && server.workload.name().starts_with("mcp-") && server.workload.name().ends_with("-server");
     let servers: BTreeSet<ObjectKey> = all
         .iter()
-        .filter(|server| server.workload.kind() == "Deployment" && server.ports.iter().any(is_known))
+        .filter(|server| server.workload.kind() == "Deployment" && (server.ports.iter().any(is_known) || is_sibling(server)))
         .map(|server| server.workload.key())
         .collect();
     let mut objects = objects.to_vec();

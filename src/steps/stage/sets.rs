@@ -2,7 +2,7 @@
 
 use crate::{
     case::Variant,
-    manifest::{ManifestSet, Surroundings, complete, home},
+    manifest::{ManifestSet, Surroundings, complete, home, neighbourhood},
     mutants::Change,
     steps::{
         Failure, Step,
@@ -111,12 +111,9 @@ impl Stage {
     /// A file of the tree that the document names, as the mutant left it.
     pub(in crate::steps) async fn tree_file(&mut self, name: &str) -> Step<(PathBuf, String)> {
         let tree = self.copy.as_ref().map_or(&self.case.subject.system.tree, |(tree, _)| tree);
-        let mut path = tree.join(name);
-        // What a document names beside the manifests is written once, and not in each overlay.
-        let shared = home(tree).join(name);
-        if !path.is_file() && shared.is_file() {
-            path = shared;
-        }
+        // The README above the manifests is about something else.
+        let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
+        let path = folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name));
         let text = tokio::fs::read_to_string(&path).await.map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
                 Failure::absent(format!("the manifests have no file {name}"))

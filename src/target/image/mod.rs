@@ -221,6 +221,13 @@ impl Programs {
             || shell::is_shell(&reference)
     }
 
+    /// Whether the image has the name of one of our example servers, but another registry or tag. The example then runs only if the image
+    /// cannot be had.
+    pub(in crate::target) fn may_be_own_server(image: &str) -> bool {
+        let reference = ImageRef::parse(image);
+        fixture(reference::repository(&reference)).is_some() && !is_ours(&reference)
+    }
+
     /// What stands for the image.
     ///
     /// # Errors
@@ -229,7 +236,7 @@ impl Programs {
         match self.source.as_ref().and_then(|source| source.found(image)) {
             None => self.stand_in(image),
             Some(Ok(pulled)) => Ok(pulled),
-            Some(Err(missing)) if !missing.unasked => Err(lacking(image, missing.reason)),
+            Some(Err(missing)) if !missing.unasked && !Self::may_be_own_server(image) => Err(lacking(image, missing.reason)),
             Some(Err(missing)) => self.stand_in(image).map_err(|none| lacking(image, format!("{}; {}", missing.reason, none.reason))),
         }
     }
@@ -272,7 +279,8 @@ impl Programs {
 /// Whether the image is this program, in whatever role; no registry has it.
 fn is_ours(image: &ImageRef) -> bool {
     let repository = reference::repository(image);
-    [CLIENT_IMAGE, NODE_IMAGE].contains(&repository) || fixture(repository).is_some()
+    let is_example = image.registry == "docker.io" && image.tag.as_deref() == Some("1.0") && fixture(repository).is_some();
+    [CLIENT_IMAGE, NODE_IMAGE, "minio/minio"].contains(&repository) || is_example
 }
 
 /// Nothing here stands for an image; the reason comes with the remedy.
@@ -391,6 +399,14 @@ mod tests {
     fn save_points_go_by_the_tag(#[case] image: &str, #[case] before: bool) {
         let image = programs().image(image).expect("stands");
         assert_eq!(image.files.contains_key(Path::new(entrypoint::BEFORE_6_2)), before);
+    }
+
+    #[rstest::rstest]
+    #[case("mcp-postgres-server:1.0", false)]
+    #[case("mcp-postgres-server:2.3", true)]
+    #[case("registry.example/mcp-postgres-server:1.0", true)]
+    fn an_image_that_only_shares_the_name_of_an_example_is_looked_for_first(#[case] image: &str, #[case] expected: bool) {
+        assert_eq!((Programs::may_be_own_server(image), is_ours(&ImageRef::parse(image))), (expected, !expected));
     }
 
     #[test]

@@ -40,8 +40,11 @@ impl Cluster {
         // Redis and its exporter never have a stand-in on a cluster.
         let stand_in = self.programs.image(image).ok().filter(|_| !Programs::is_published(image));
         let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
-        let brought = self.source.bring(image, stand_in).await;
-        Ok(brought.map_err(|error| broken(format!("bringing image {image} to the cluster"), error))?.map(|()| fixture))
+        let failed = |error| broken(format!("bringing image {image} to the cluster"), error);
+        if fixture.is_some() && Programs::may_be_own_server(image) && self.source.bring(image, None).await.map_err(failed)?.is_ok() {
+            return Ok(Ok(None));
+        }
+        Ok(self.source.bring(image, stand_in).await.map_err(failed)?.map(|()| fixture))
     }
 
     async fn try_image(&self, image: &str, policy: &str) -> Result<Result<(), String>, TargetError> {

@@ -1,105 +1,159 @@
-//! A tenant is registered, and the server works for it or says why not.
+//! Registers tenants, and checks what the server answers to that.
 
-use super::{Server, Tenant};
+use super::{
+    Attempt, Server, Tenant,
+    answer::{Expected, contains, interpret, warns},
+    behind::Values,
+    calls::the_server_knows_no_tenant,
+    tools::{Invocation, Purpose},
+};
 use crate::{
+    config::mcp::ServerKind,
     steps::{Failure, Step, World, servers::rows},
-    traffic::{Called, HttpRequest},
+    traffic::Called,
 };
 use cucumber::{gherkin, given, then, when};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-/// What JSON, shells, templates and patterns take for their own.
+/// Characters with a meaning in JSON, shells, templates and patterns.
 const AWKWARD: &str = "Grüße, 世界 \u{1f40d} \"quoted\" 'single' \\ {curly} %s $HOME `id` *?[a-z] \t\r\n end";
-/// A text of so many bytes is a large one.
 const LARGE: usize = 64 * 1024;
-
-/// What a tenant of the server is registered with; `text` is what tells it from others.
-pub(super) fn parameters(server: &Server, tenant: &str, text: &str) -> Value {
-    match server.name.as_str() {
-        "postgres" => {
-            json!({ "tenant_id": tenant, "host": text, "port": 5432, "database": tenant, "user": tenant, "password": "of nobody" })
-        }
-        "minio" => json!({ "tenant_id": tenant, "endpoint": text, "access_key": tenant, "secret_key": "of nobody" }),
-        _ => json!({ "tenant_id": tenant, "template": text, "api_key": "of nobody" }),
-    }
-}
+/// No scenario registers this tenant.
+const UNKNOWN: &str = "unregistered";
 
 impl World {
-    async fn register(&mut self, server: &Server, tenant: &str, text: &str) -> Step<Called> {
-        self.server_answers(server).await?;
-        let given = self.data.tenants.given(server, tenant, text);
-        let called = self.call(server, "register_tenant", given.clone()).await?;
-        self.registered(server, tenant, given, called).await
+    pub(super) fn registered_tenant(&self, server: &Server, tenant: &str) -> Step<Tenant> {
+        let known = self.data.tenants.tenants.get(&server.tenant_key(tenant)).cloned();
+        known.ok_or_else(|| Failure::broken(format!("{tenant:?} was not registered by an earlier step")))
     }
 
-    /// Remembers what became of a registration, and what the server does for the tenant since.
-    async fn registered(&mut self, server: &Server, tenant: &str, given: Value, called: Called) -> Step<Called> {
-        if let Called::Done(_) = called {
-            let answer = match self.work(server, tenant).await? {
-                Called::Done(answer) => answer,
-                other => return Err(Failure::violated(format!("{server} has registered {tenant:?}, and answers for it: {other}"))),
+    fn last_attempts(&self) -> Step<Vec<Attempt>> {
+        Some(self.data.tenants.last.clone())
+            .filter(|last| !last.is_empty())
+            .ok_or_else(|| Failure::broken("no earlier step registered a tenant"))
+    }
+
+    /// Registers a tenant, which the server must accept and then work for.
+    pub(super) async fn register(&mut self, server: &Server, tenant: &str, text: Option<&str>) -> Step {
+        let (first, call) = (server.invocation(Purpose::Register)?, server.invocation(Purpose::Call)?);
+        let values = self.tenant_values(server, tenant, text).await?;
+        let answer = self.invoke(server, &first, &values).await?;
+        let Err(problem) = self.confirm(server, &first, &values, answer).await? else { return Ok(()) };
+        let is_guess = server.accepted.is_none() && !server.is_example;
+        if let Some(second) = first.with_other_endpoint().filter(|_| is_guess && server.kind == ServerKind::Minio) {
+            let answer = self.invoke(server, &second, &values).await?;
+            if self.confirm(server, &second, &values, answer).await?.is_ok() {
+                return Ok(());
+            }
+        }
+        // Until the server has accepted a tenant, the arguments may be at fault.
+        if is_guess && !problem.contains("Redis") {
+            let lines = [first.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
+            return Err(server.needs_config(&values.generalize(&problem), lines));
+        }
+        Err(Failure::violated(format!("{server} {problem}")))
+    }
+
+    /// Records a tenant that the server has accepted and works for. The inner error says what it did instead.
+    async fn confirm(&mut self, server: &Server, invocation: &Invocation, values: &Values, answer: Called) -> Step<Result<(), String>> {
+        let tenant = &values.tenant;
+        let Called::Done(confirmation) = answer.clone() else { return Ok(Err(format!("does not register {tenant:?}: {answer}"))) };
+        let expected = match self.call_for(server, tenant).await? {
+            Called::Done(first) if contains(&first, &values.text) => Expected::Text(values.text.clone()),
+            Called::Done(first) => self.expected_without_text(server, tenant, first).await?,
+            other => return Ok(Err(format!("has registered {tenant:?}, but a call for it fails: {other}"))),
+        };
+        let register = &mut self.data.tenants;
+        let arguments = values.fill(&invocation.arguments).into();
+        register.tenants.insert(server.tenant_key(tenant), Tenant { arguments, confirmation, expected });
+        register.servers.insert(server.name.clone(), Server { accepted: Some(invocation.clone()), ..server.clone() });
+        register.last.push(Attempt { server: server.clone(), tenant: tenant.clone(), answer });
+        Ok(Ok(()))
+    }
+
+    /// An answer that does not show the tenant's backend proves something only if an unknown tenant gets an error.
+    async fn expected_without_text(&mut self, server: &Server, tenant: &str, first: Value) -> Step<Expected> {
+        if !matches!(self.call_for(server, UNKNOWN).await?, Called::Refused(_)) {
+            let call = server.invocation(Purpose::Call)?;
+            return Err(server.needs_config(&format!("answers {} for an unknown tenant too", call.tool), call.lines(Purpose::Call)));
+        }
+        // A time or a process id may be the same in two calls, and differ after a restart.
+        let has_digits = first.to_string().contains(|letter: char| letter.is_ascii_digit());
+        let is_constant = !has_digits && self.call_for(server, tenant).await? == Called::Done(first.clone());
+        Ok(if is_constant { Expected::Answer(first) } else { Expected::Success })
+    }
+
+    async fn register_at(&mut self, name: &str, tenant: &str, text: Option<&str>) -> Step {
+        self.data.tenants.last.clear();
+        for server in self.servers(name).await? {
+            self.register(&server, tenant, text).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends a registration and records the answer.
+    async fn attempt(&mut self, server: &Server, values: &Values) -> Step<Called> {
+        let invocation = server.invocation(Purpose::Register)?;
+        let answer = self.invoke(server, &invocation, values).await?;
+        if let Called::Done(confirmation) = answer.clone() {
+            let tenant = Tenant {
+                arguments: values.fill(&invocation.arguments).into(),
+                confirmation,
+                expected: Expected::Text(values.text.clone()),
             };
-            self.data.tenants.tenants.insert((server.name.clone(), tenant.to_owned()), Tenant { parameters: given, answer });
+            self.data.tenants.tenants.insert(server.tenant_key(&values.tenant), tenant);
         }
-        self.data.tenants.last = Some(called.clone());
-        Ok(called)
+        self.data.tenants.last.push(Attempt { server: server.clone(), tenant: values.tenant.clone(), answer: answer.clone() });
+        Ok(answer)
     }
 
-    async fn registers(&mut self, server: &str, tenant: &str, text: &str) -> Step {
-        let server = self.server(server).await?;
-        match self.register(&server, tenant, text).await? {
-            Called::Done(_) => Ok(()),
-            other => Err(Failure::violated(format!("{server} does not register {tenant:?}: {other}"))),
-        }
+    /// Whether the server accepted a tenant with a warning that it does not give for others.
+    fn has_warned(&self, Attempt { server, tenant, answer }: &Attempt) -> bool {
+        let usual = self.data.tenants.tenants.iter().find(|((name, other), _)| *name == server.name && other != tenant);
+        let usual = usual.map_or(&Value::Null, |(_, other)| &other.confirmation);
+        matches!(answer, Called::Done(answer) if warns(answer, usual))
     }
 }
 
-/// Calls `register_tenant` of an MCP server, such as `postgres`, `minio` or `pdf-generator`. It must accept the tenant.
+/// Registers a tenant at `postgres`, `minio` or `pdf-generator`. In all these steps, `MCP` stands for each server that can run.
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
 async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> Step {
-    world.registers(&server, &tenant, &format!("made for {tenant}")).await
+    world.register_at(&server, &tenant, None).await
 }
 
-/// Registers a tenant at an MCP server with a text of your choice, which later phrases can check.
+/// Registers a tenant with a text that later steps can check. It names the tenant's table or bucket, if it has one.
 #[given(expr = "the tenant {string} is registered at the {string} server with the text {string}")]
 async fn the_tenant_is_registered_with_the_text(world: &mut World, tenant: String, server: String, text: String) -> Step {
-    world.registers(&server, &tenant, &text).await
+    world.register_at(&server, &tenant, Some(&text)).await
 }
 
 /// Registers a tenant with a long text full of quotes, emoji, control characters and shell syntax.
 #[when(expr = "the tenant {string} is registered at the {string} server with 64 KiB of special characters")]
 async fn the_tenant_is_registered_with_much(world: &mut World, tenant: String, server: String) -> Step {
-    let text: String = AWKWARD
-        .chars()
-        .cycle()
-        .scan(0, |length, letter| {
-            *length += letter.len_utf8();
-            (*length <= LARGE).then_some(letter)
-        })
-        .collect();
-    world.registers(&server, &tenant, &text).await
+    let text = AWKWARD.repeat(LARGE.div_ceil(AWKWARD.len()));
+    world.register_at(&server, &tenant, Some(&text[..text.floor_char_boundary(LARGE)])).await
 }
 
 /// Sends the registration to all three servers at the same time. Each must accept it.
 #[when(expr = "the tenant {string} is registered at the {string}, {string} and {string} servers at once")]
 async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, first: String, second: String, third: String) -> Step {
-    let mut servers = Vec::new();
+    world.data.tenants.last.clear();
+    let mut requests = Vec::new();
     for name in [&first, &second, &third] {
-        servers.push(world.server(name).await?);
-    }
-    for server in &servers {
-        world.server_answers(server).await?;
-    }
-    let given: Vec<Value> = servers.iter().map(|server| world.data.tenants.given(server, &tenant, &format!("made by {server}"))).collect();
-    let client = world.client().await?;
-    let calls = servers.iter().zip(&given).map(|(server, given)| client.call_tool(&server.url, "register_tenant", given.clone()));
-    let answers = futures::future::try_join_all(calls).await?;
-    for ((server, given), answer) in servers.iter().zip(given).zip(answers) {
-        match world.registered(server, &tenant, given, answer).await? {
-            Called::Done(_) => {}
-            other => return Err(Failure::violated(format!("{server} does not register {tenant:?}: {other}"))),
+        for server in world.servers(name).await? {
+            requests.push((server.invocation(Purpose::Register)?, world.tenant_values(&server, &tenant, None).await?, server));
         }
+    }
+    let client = world.client().await?;
+    let calls = requests.iter().map(|(invocation, values, server)| {
+        client.call_tool_at(&server.endpoint, &invocation.tool, values.fill(&invocation.arguments).into())
+    });
+    for ((invocation, values, server), answer) in requests.iter().zip(futures::future::try_join_all(calls).await?) {
+        world
+            .confirm(server, invocation, values, interpret(answer))
+            .await?
+            .map_err(|problem| Failure::violated(format!("{server} {problem}")))?;
     }
     Ok(())
 }
@@ -107,61 +161,65 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
 /// Tries to register tenants with unusual names. Needs a table: a name, and how often it is repeated in the full name.
 #[when(expr = "somebody wants to register these tenants at the {string} server")]
 async fn somebody_wants_to_register_these(world: &mut World, step: &gherkin::Step, server: String) -> Step {
-    let server = world.server(&server).await?;
-    for row in &rows(step)?[1..] {
-        let [name, times] = &row[..] else { return Err(Failure::broken("a row has a name and how often it is repeated")) };
-        let times = times.parse().map_err(|_| Failure::broken(format!("{times:?} is no number")))?;
-        let tenant = name.repeat(times);
-        let called = world.register(&server, &tenant, &format!("made for {name}")).await?;
-        world.data.tenants.tried.push((server.clone(), tenant, called));
+    world.data.tenants.last.clear();
+    for server in world.servers(&server).await? {
+        for row in &rows(step)?[1..] {
+            let [name, times] = &row[..] else { return Err(Failure::broken("a row has a name and how often it is repeated")) };
+            let times = times.parse().map_err(|_| Failure::broken(format!("{times:?} is not a number")))?;
+            let values = world.tenant_values(&server, &name.repeat(times), None).await?;
+            let before = world.stored_count(&server).await?;
+            let answer = world.attempt(&server, &values).await?;
+            let problem = match answer {
+                Called::Done(_) => match world.call_for(&server, &values.tenant).await? {
+                    Called::Done(_) => None,
+                    call => Some(format!("registers {name:?}, but a call for it fails: {call}")),
+                },
+                _ => (world.stored_count(&server).await? > before).then(|| format!("refuses {name:?}, but stores a key for it")),
+            };
+            if let Some(problem) = problem {
+                return Err(Failure::violated(format!("{server} {problem}")));
+            }
+        }
     }
     Ok(())
 }
 
-/// For each name of the earlier step: Redis must hold this tenant, or the server must have refused it and stored nothing.
+/// For each registration of the earlier step: Redis must hold this tenant, or the server must have refused it and stored nothing.
 #[then("each is kept under its own name, or refused and not kept")]
 async fn each_is_kept_or_refused(world: &mut World) -> Step {
-    let tried = std::mem::take(&mut world.data.tenants.tried);
-    if tried.is_empty() {
-        return Err(Failure::broken("nobody was registered by an earlier step"));
-    }
-    for (server, tenant, called) in tried {
-        let endpoint = world.stage.database_of(&server).await?;
-        let kept = world.command(&endpoint, &["GET", &server.key(&tenant)]).await?;
-        let told = format!("a tenant whose name has {} bytes, {:?}", tenant.len(), tenant.chars().take(20).collect::<String>());
-        let whose = kept.as_str().and_then(|text| serde_json::from_str::<Value>(text).ok()).map(|value| value["tenant_id"].clone());
-        match (&called, whose) {
-            (Called::Done(_), Some(name)) if name == tenant.as_str() => {}
-            (Called::Refused(reason), None) if kept.is_null() => world.stage.note(format!("{told} is refused: {reason}")),
-            (Called::Done(_), _) => return Err(Failure::violated(format!("{server} registers {told}, and its key holds no such tenant"))),
-            _ => return Err(Failure::violated(format!("{server} refuses {told} ({called}), and Redis has something of it"))),
-        }
-        // One that is refused must not be there under another name either.
-        let registered = world.data.tenants.tenants.keys().filter(|(name, _)| *name == server.name).count();
-        let keys = world.command(&endpoint, &["KEYS", &server.key("*")]).await?;
-        let kept = keys.as_array().map_or(0, Vec::len);
-        if kept != registered {
-            return Err(Failure::violated(format!("{server} has registered {registered} tenants, and Redis holds {kept}")));
+    for Attempt { server, tenant, answer } in world.last_attempts()? {
+        let name = format!("{:?}", tenant.chars().take(20).collect::<String>());
+        match (&answer, world.stored_tenant(&server, &tenant).await?) {
+            (Called::Done(_), Some(_)) => world.stage.note(format!("{server} accepts and stores {name}")),
+            (Called::Done(_), None) => return Err(Failure::violated(format!("{server} registers {name}, but its key is not in Redis"))),
+            (_, Some(_)) => return Err(Failure::violated(format!("{server} stores {name} although its registration failed: {answer}"))),
+            (_, None) => world.stage.note(format!("{server} does not store {name}: {answer}")),
         }
     }
     Ok(())
 }
 
-/// Sends a registration that the server may refuse. Use a later phrase to check the answer.
+/// Sends a registration that the server may refuse. The tenant's database or object store is unreachable, unless a step gave it one.
 #[when(expr = "somebody wants to register the tenant {string} at the {string} server")]
 async fn somebody_wants_to_register(world: &mut World, tenant: String, server: String) -> Step {
-    let server = world.server(&server).await?;
-    // Whatever the server has to reach for it is not there.
-    world.register(&server, &tenant, "127.0.0.1").await.map(drop)
+    world.data.tenants.last.clear();
+    for server in world.servers(&server).await? {
+        let has_backend = world.data.tenants.texts.contains_key(&server.tenant_key(&tenant));
+        let values =
+            if has_backend { world.tenant_values(&server, &tenant, None).await? } else { Values::unreachable(server.kind, &tenant) };
+        world.attempt(&server, &values).await?;
+    }
+    Ok(())
 }
 
 /// The server must have refused the last registration and must not work for this tenant.
 #[then(expr = "it is refused, and the {string} server knows no tenant {string}")]
 async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Step {
-    match world.data.tenants.last.clone() {
-        Some(Called::Refused(reason)) => world.stage.note(format!("refused: {reason}")),
-        Some(other) => return Err(Failure::violated(format!("the {server} server registers {tenant:?}: {other}"))),
-        None => return Err(Failure::broken("nobody was registered by an earlier step")),
+    for Attempt { server, answer, .. } in world.last_attempts()? {
+        match answer {
+            Called::Refused(reason) => world.stage.note(format!("refused: {reason}")),
+            other => return Err(Failure::violated(format!("{server} registers {tenant:?}: {other}"))),
+        }
     }
     the_server_knows_no_tenant(world, server, tenant).await
 }
@@ -169,81 +227,24 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
 /// The server must have accepted the last registration with a warning that it is not saved, as while Redis is unavailable.
 #[then("the server says that it is not kept yet")]
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
-    match world.data.tenants.last.clone() {
-        Some(Called::Done(answer)) if answer["persisted"] == false && answer["warning"].is_string() => {
-            world.stage.note(answer["warning"].as_str().unwrap_or_default());
-            Ok(())
-        }
-        Some(other) => Err(Failure::violated(format!("without Redis a registration is answered with {other}"))),
-        None => Err(Failure::broken("nobody was registered by an earlier step")),
+    match world.last_attempts()?.iter().find(|attempt| !world.has_warned(attempt)) {
+        Some(Attempt { answer, .. }) => Err(Failure::violated(format!("without Redis a registration is answered with {answer}"))),
+        None => Ok(()),
     }
 }
 
-/// Calls the server's tool for this tenant. The answer must be the same as right after its registration.
-#[then(expr = "the {string} server works for the tenant {string} as before")]
-async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
-    let server = world.server(&server).await?;
-    let known = world.data.tenants.tenants.get(&(server.name.clone(), tenant.clone())).cloned();
-    let known = known.ok_or_else(|| Failure::broken(format!("{tenant:?} was not registered by an earlier step")))?;
-    world.server_answers(&server).await?;
-    match world.work(&server, &tenant).await? {
-        Called::Done(answer) if answer == known.answer => Ok(()),
-        Called::Done(answer) => {
-            Err(Failure::violated(format!("{server} answers for {tenant:?} with {answer}, and before with {}", known.answer)))
+/// Redis must not hold the tenant of the last registration, and the server must have answered with an error or a warning.
+#[then("the caller learns that the tenant was not stored")]
+async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
+    for attempt in world.last_attempts()? {
+        let Attempt { server, tenant, answer } = &attempt;
+        if world.stored_tenant(server, tenant).await?.is_some() {
+            return Err(Failure::broken(format!("Redis has stored {tenant:?}; make it refuse writes in an earlier step")));
         }
-        other => {
-            let failure = Failure::violated(format!("{server} does not know {tenant:?} any more: {other}"));
-            Err(failure.pointing_to(world.stage.place_of_data()))
+        if matches!(answer, Called::Done(_)) && !world.has_warned(&attempt) {
+            return Err(Failure::violated(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}")));
         }
+        world.stage.note(format!("{server} answers: {answer}"));
     }
-}
-
-/// Calls the server's tool for this tenant. The answer must contain exactly this text.
-#[then(expr = "the {string} server works for the tenant {string} by the text {string}")]
-async fn the_server_works_by_the_text(world: &mut World, server: String, tenant: String, text: String) -> Step {
-    let server = world.server(&server).await?;
-    world.server_answers(&server).await?;
-    match world.work(&server, &tenant).await? {
-        Called::Done(answer) if answer["items"] == json!([text]) => Ok(()),
-        other => Err(Failure::violated(format!("{server} answers for {tenant:?} with {other}"))),
-    }
-}
-
-/// Calls the server's tool for this tenant. The server must refuse and name the tenant in its message.
-#[then(expr = "the {string} server knows no tenant {string}")]
-async fn the_server_knows_no_tenant(world: &mut World, server: String, tenant: String) -> Step {
-    let server = world.server(&server).await?;
-    world.server_answers(&server).await?;
-    match world.work(&server, &tenant).await? {
-        Called::Refused(reason) if reason.contains(&tenant) => {
-            world.stage.note(format!("{server} says: {reason}"));
-            Ok(())
-        }
-        Called::Refused(reason) => Err(Failure::violated(format!("{server} does not say whom it does not know: {reason}"))),
-        other => Err(Failure::violated(format!("{server} still works for {tenant:?}: {other}"))),
-    }
-}
-
-/// Posts the text below the phrase to the server, without the headers that MCP clients send.
-#[when(expr = "the {string} server gets this request, as JSON and with no other header")]
-async fn the_server_gets_this_request(world: &mut World, step: &gherkin::Step, server: String) -> Step {
-    let server = world.server(&server).await?;
-    let body = step.docstring.clone().ok_or_else(|| Failure::broken("the phrase needs a request"))?;
-    world.server_answers(&server).await?;
-    let request = HttpRequest { method: "POST".into(), url: server.url.clone(), body: body.trim().into(), ..HttpRequest::default() };
-    let answer = world.client().await?.http(&request).await?;
-    let answer = answer.map_err(|reason| Failure::violated(format!("{server} does not answer: {reason}")))?;
-    world.stage.note(format!("{server} answers: {}", String::from_utf8_lossy(&answer.body)));
-    world.data.tenants.status = Some(answer.status);
     Ok(())
-}
-
-/// Checks the HTTP status of the answer to the request in the earlier step.
-#[then(expr = "it is answered with status {int}")]
-async fn it_is_answered_with_status(world: &mut World, expected: u16) -> Step {
-    match world.data.tenants.status {
-        Some(status) if status == expected => Ok(()),
-        Some(status) => Err(Failure::violated(format!("the status is {status}"))),
-        None => Err(Failure::broken("no request was sent by an earlier step")),
-    }
 }

@@ -1,76 +1,85 @@
-//! What servers are told of Redis by their environment.
+//! Changes the environment variables by which servers find Redis.
 
 use crate::{
-    manifest::{ManifestSet, Object},
+    manifest::{Workload, json::list},
     steps::{Step, World},
 };
 use cucumber::given;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The document's variables.
-const VARIABLES: [&str; 4] = ["REDIS_HOST", "REDIS_PORT", "REDIS_DB", "REDIS_PASSWORD"];
-
-/// What the containers of a workload have in their environment by name.
-fn environments(object: &mut Object) -> impl Iterator<Item = &mut Vec<Value>> {
-    let containers = object.json.pointer_mut("/spec/template/spec/containers").and_then(Value::as_array_mut);
-    containers.into_iter().flatten().filter_map(|container| container.get_mut("env")?.as_array_mut())
+/// Sets a variable of a container. It wins over `envFrom`.
+pub(super) fn set_variable(container: &mut Value, name: &str, value: &str) {
+    let others = list(container, "/env").iter().filter(|variable| variable["name"] != name).cloned();
+    container["env"] = std::iter::once(json!({ "name": name, "value": value })).chain(others).collect();
 }
 
-/// Takes the variables out of every ConfigMap and every container.
-fn silence(set: &mut ManifestSet) {
-    for object in &mut set.objects {
-        if let Some(data) = object.json.get_mut("data").and_then(Value::as_object_mut) {
-            data.retain(|name, _| !VARIABLES.contains(&name.as_str()));
-        }
-        for environment in environments(object) {
-            environment.retain(|variable| !VARIABLES.iter().any(|name| variable["name"] == *name));
-        }
-    }
+fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+    spec["containers"].as_array_mut().into_iter().flatten()
 }
 
 impl World {
-    async fn run_with(&mut self, change: impl FnOnce(&mut ManifestSet)) -> Step {
-        let mut set = self.stage.take_set(".").await?.as_ref().clone();
-        change(&mut set);
+    /// Applies the manifests after removing variables from each server and changing its pod spec.
+    async fn run_with(&mut self, removed: &[&str], change: impl Fn(&mut Value)) -> Step {
+        let original = self.stage.set()?;
+        let mut set = original.as_ref().clone();
+        for server in self.stage.databases()? {
+            let Some(workload) = Workload::of(&server.workload) else { continue };
+            let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.workload.key()) else { continue };
+            for container in workload.containers().filter(|container| !container.init && !removed.is_empty()) {
+                // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single keys.
+                let own = list(container.json, "/env");
+                let imported =
+                    original.environment(&container).into_iter().filter(|variable| own.iter().all(|own| own["name"] != variable.name));
+                let imported = imported.filter_map(|variable| {
+                    let (source, key) = variable.source?;
+                    let reference = if source.kind == "Secret" { "secretKeyRef" } else { "configMapKeyRef" };
+                    Some(json!({ "name": variable.name, "valueFrom": { reference: { "name": source.name, "key": key } } }))
+                });
+                let kept = imported.chain(own.iter().cloned()).filter(|variable| !removed.iter().any(|name| variable["name"] == *name));
+                if let Some(changed) = object.json.pointer_mut(&container.pointer) {
+                    (changed["env"], changed["envFrom"]) = (kept.collect(), json!([]));
+                }
+            }
+            object.json.pointer_mut("/spec/template/spec").into_iter().for_each(&change);
+        }
         self.stage.keep_set(Arc::new(set.clone()));
         self.stage.apply(&set.objects).await?;
         self.redis_becomes_ready(None).await
     }
+
+    /// Removes each variable whose default fits this Redis.
+    async fn run_with_defaults(&mut self, service_links: bool) -> Step {
+        self.stage.take_set(".").await?;
+        let redis = self.stage.redis()?.role;
+        let service = redis.server.services.iter().find(|service| service.key.name == "redis");
+        let fits = [
+            ("REDIS_HOST", service.is_some()),
+            ("REDIS_PORT", service.is_some_and(|service| service.port == 6379)),
+            ("REDIS_DB", true),
+            ("REDIS_PASSWORD", redis.password.is_none()),
+        ];
+        let removed: Vec<&str> = fits.into_iter().filter(|(_, fits)| *fits).map(|(name, _)| name).collect();
+        self.stage.note(format!("the servers run without {}", removed.join(", ")));
+        self.run_with(&removed, |spec| spec["enableServiceLinks"] = json!(service_links)).await
+    }
 }
 
-/// Removes `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD` from the manifests, so that servers use their defaults.
+/// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far as the defaults fit this Redis.
 #[given("Redis runs from the manifests, and servers are told nothing of it")]
 async fn servers_are_told_nothing(world: &mut World) -> Step {
-    world.run_with(silence).await
+    world.run_with_defaults(false).await
 }
 
 /// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each Service are left.
 #[given("Redis runs from the manifests, and servers are told only what Kubernetes tells them")]
 async fn servers_are_told_by_kubernetes(world: &mut World) -> Step {
-    world
-        .run_with(|set| {
-            silence(set);
-            for object in set.objects.iter_mut().filter(|object| object.json["kind"] == "Deployment") {
-                object.json["spec"]["template"]["spec"]["enableServiceLinks"] = json!(true);
-            }
-        })
-        .await
+    world.run_with_defaults(true).await
 }
 
 /// Sets `REDIS_DB` to this number in the manifests before it applies them.
 #[given(expr = "Redis runs from the manifests, and servers are told to use database {int}")]
 async fn servers_are_told_a_database(world: &mut World, number: u64) -> Step {
-    world
-        .run_with(|set| {
-            for object in &mut set.objects {
-                if let Some(told) = object.json.pointer_mut("/data/REDIS_DB") {
-                    *told = json!(number.to_string());
-                }
-                for variable in environments(object).flatten().filter(|variable| variable["name"] == "REDIS_DB") {
-                    *variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
-                }
-            }
-        })
-        .await
+    world.stage.take_set(".").await?;
+    world.run_with(&[], |spec| containers(spec).for_each(|container| set_variable(container, "REDIS_DB", &number.to_string()))).await
 }

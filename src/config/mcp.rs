@@ -1,0 +1,66 @@
+//! The `mcp` section of the config file: what `tools/list` does not reveal about a server.
+
+use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+
+/// The names that may stand in braces in arguments and variables.
+pub const PLACEHOLDERS: [&str; 10] = ["tenant", "TENANT", "host", "port", "endpoint", "url", "database", "user", "password", "text"];
+
+/// A server that the documents name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServerKind {
+    /// Each tenant has a PostgreSQL database.
+    Postgres,
+    /// Each tenant has an object store.
+    Minio,
+    /// Tenants have no backend. Servers made from the template are of this kind too.
+    PdfGenerator,
+}
+
+/// The settings of all servers.
+pub type McpConfig = BTreeMap<ServerKind, ServerConfig>;
+
+/// How to use one server. What is left out is discovered.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ServerConfig {
+    /// The path of the MCP endpoint.
+    pub path: Option<String>,
+    /// HTTP headers for every request.
+    pub headers: BTreeMap<String, String>,
+    /// The tool that registers a tenant.
+    pub register: ToolConfig,
+    /// A tool that works only for a registered tenant.
+    pub call: ToolConfig,
+    /// The environment variables that define one tenant.
+    #[serde(deserialize_with = "templates")]
+    pub environment: Map<String, Value>,
+}
+
+/// A tool, and arguments that replace or add to the discovered ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ToolConfig {
+    /// Its name.
+    pub tool: Option<String>,
+    /// Values may contain placeholders.
+    #[serde(deserialize_with = "templates")]
+    pub arguments: Map<String, Value>,
+}
+
+/// A misspelt placeholder would reach the server as text, and the server would get the blame.
+fn templates<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
+    let templates = Map::deserialize(deserializer)?;
+    let text = Value::Object(templates.clone()).to_string();
+    if let Some(name) = PLACEHOLDERS.iter().find(|name| text.contains(&format!(":{{\"{name}\":null}}"))) {
+        return Err(D::Error::custom(format!("the placeholder needs quotes: \"{{{name}}}\"")));
+    }
+    let is_word = |name: &&str| !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_');
+    let mut used = text.split('{').filter_map(|rest| Some(rest.split_once('}')?.0)).filter(is_word);
+    match used.find(|name| !PLACEHOLDERS.contains(name)) {
+        Some(name) => Err(D::Error::custom(format!("unknown placeholder {{{name}}}, expected one of {}", PLACEHOLDERS.join(", ")))),
+        None => Ok(templates),
+    }
+}

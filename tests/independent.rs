@@ -1,0 +1,122 @@
+//! The documents against a second implementation, which shares nothing with our reference systems.
+
+#[path = "support/report.rs"]
+mod report;
+
+use rstest::rstest;
+use serde_json::Value;
+use std::{
+    fs,
+    path::Path,
+    process::Command,
+    sync::{Once, PoisonError, RwLock},
+};
+use tempfile::TempDir;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+/// Holds the image cache, and the evidence of a test that fails.
+const SCRATCH: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/independent");
+/// A run of a whole system needs the machine for itself.
+static MACHINE: RwLock<()> = RwLock::new(());
+
+/// Mounts a changed source file over the one in the image.
+const MOUNT_SOURCE: &str = "resources: [k8s]
+configMapGenerator: [{name: source, namespace: mcp, files: [src/mcp_servers/tenants.py]}]
+patches:
+  - target: {kind: Deployment, name: mcp-.*}
+    patch: |
+      - {op: add, path: /spec/template/spec/volumes, value: [{name: source, configMap: {name: source}}]}
+      - op: add
+        path: /spec/template/spec/containers/0/volumeMounts
+        value: [{name: source, mountPath: /app/src/mcp_servers/tenants.py, subPath: tenants.py}]
+";
+
+fn succeed(command: &mut Command) {
+    let output = command.output().expect("the command starts");
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn program() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+}
+
+/// The program with a cache that has the Python server's image, and without the images of this machine's Docker.
+fn program_with_image() -> Command {
+    static LOADED: Once = Once::new();
+    let with_cache = || {
+        let mut program = program();
+        program.env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY").env("XDG_CACHE_HOME", SCRATCH).env("DOCKER_HOST", "unix:///dev/null");
+        program
+    };
+    LOADED.call_once(|| {
+        let archive = tempfile::NamedTempFile::new().expect("a file");
+        succeed(Command::new(Path::new(ROOT).join("ci/tenant-image")).arg(archive.path()));
+        succeed(with_cache().args(["images", "rm", "--all"]));
+        succeed(with_cache().args(["images", "load"]).arg(archive.path()));
+    });
+    with_cache()
+}
+
+fn copy_of(system: &str) -> TempDir {
+    let copy = tempfile::tempdir().expect("a folder");
+    succeed(Command::new("cp").arg("-r").arg(format!("{ROOT}/fixtures/independent/{system}/.")).arg(copy.path()));
+    copy
+}
+
+fn verify(system: &str, repository: &TempDir, arguments: &[&str]) -> Value {
+    let mut program = if system == "mcp" { program_with_image() } else { program() };
+    program.args(["verify", system, "--format", "json", "--evidence", &format!("{SCRATCH}/evidence")]).args(arguments);
+    let output = program.current_dir(repository).output().expect("the program");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
+}
+
+/// Asserts that nothing failed, and returns the guarantees that do not hold.
+fn undecided(report: &Value) -> Vec<&str> {
+    for (id, scenarios) in report::outcomes(report) {
+        assert!(scenarios.iter().all(|(outcome, _)| outcome != "failed" && outcome != "broken"), "{id}: {scenarios:#?}");
+    }
+    let guarantees = report["guarantees"].as_array().expect("guarantees").iter();
+    let open = guarantees.filter(|guarantee| !matches!(guarantee["standing"].as_str(), Some("holds" | "holds-in-part")));
+    open.filter_map(|guarantee| guarantee["id"].as_str()).collect()
+}
+
+#[rstest]
+#[case::mcp("mcp", "k8s", 29, &[])]
+#[case::agentsmith("agentsmith", "k8s", 15, &["BUS-5", "BUS-12"])]
+#[case::aikernel("aikernel", "infrastructure/kubernetes/redis", 27, &["HA-23", "HA-24"])]
+fn a_whole_system_violates_nothing(#[case] system: &str, #[case] manifests: &str, #[case] total: usize, #[case] open: &[&str]) {
+    let _machine = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    let report = verify(system, &copy_of(system), &["--manifests", manifests, "--jobs", "9"]);
+    assert_eq!((undecided(&report), report::outcomes(&report).len()), (open.to_vec(), total));
+}
+
+#[test]
+fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
+    let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let copy = copy_of("mcp");
+    fs::write(copy.path().join("redis-conformance.yaml"), "registries: {offline: true}").expect("written");
+    let tags = "@MCP-P9 or @MCP-P11 or @MCP-R1 or @MCP-R2 or @MCP-S2 or @MCP-S4 or @MCP-S6";
+    let report = verify("mcp", &copy, &["--manifests", ".", "--tags", tags]);
+    let outcomes = report::outcomes(&report);
+    assert_eq!((undecided(&report), outcomes.len()), (vec!["MCP-S4"], 7));
+    assert!(!report.to_string().contains("\"mcp-server\""), "our example server ran: {report:#}");
+    let (_, lines) = outcomes["MCP-S4"][0].1.split_once("redis-conformance.yaml:\n").expect("lines for the config file");
+    fs::write(copy.path().join("pasted.yaml"), lines).expect("written");
+    let pasted = redis_conformance::config::Config::read(&copy.path().join("pasted.yaml")).expect("a valid config file");
+    assert_eq!(pasted.mcp.values().map(|server| server.environment.is_empty()).collect::<Vec<_>>(), [false, false]);
+}
+
+#[rstest]
+#[case::never_reconnects("never-reconnects", "MCP-S7", "a new tenant is not in Redis")]
+#[case::does_not_load("does-not-load-at-start", "MCP-R2", "did not load")]
+#[case::ignores_a_failed_write("ignores-failed-write", "MCP-S5", "reports success although Redis has not stored")]
+fn a_planted_fault_violates_its_guarantee(#[case] fault: &str, #[case] id: &str, #[case] reason: &str) {
+    let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let copy = copy_of("mcp");
+    succeed(Command::new("patch").args(["-p1", "-i", &format!("faults/{fault}.diff")]).current_dir(&copy));
+    fs::write(copy.path().join("kustomization.yaml"), MOUNT_SOURCE).expect("written");
+    let report = verify("mcp", &copy, &["--manifests", ".", "--guarantee", id]);
+    let scenarios = &report::outcomes(&report)[id];
+    assert!(scenarios.iter().all(|(outcome, words)| outcome == "passed" || words.contains(reason)), "{scenarios:#?}");
+    assert_eq!(report["exit"]["code"], 1, "{scenarios:#?}");
+}
