@@ -92,6 +92,15 @@ impl Evidence {
         self.redactor.object(object);
     }
 
+    /// Learns the credential in an HTTP header.
+    pub(crate) fn secrets_of_header(&self, name: &str, value: &str) {
+        self.secrets_of(&serde_json::json!({ name: value }));
+        if ["auth", "key", "token", "secret", "cookie"].iter().any(|word| name.to_lowercase().contains(word)) {
+            // `Bearer` is not a part of it.
+            value.split(';').filter_map(|part| part.split_whitespace().next_back()).for_each(|credential| self.secret(credential));
+        }
+    }
+
     /// Writes the result and the index, and returns the folder.
     ///
     /// # Errors

@@ -7,10 +7,13 @@ use crate::{
         Failure, Step, World,
         access::admission::admit_clients,
         data::Data,
-        stage::servers::{services, targets},
+        stage::{
+            live::container_in,
+            servers::{services, targets},
+        },
     },
     target::{ContainerRef, Target},
-    traffic::{Called, Client, HttpRequest},
+    traffic::{Called, Client, HttpRequest, McpEndpoint},
     wait::{Look, Until},
 };
 use cucumber::{
@@ -26,7 +29,7 @@ const SHOWN: usize = 400;
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     Http(Arc<Client>, HttpRequest),
-    Tool { client: Arc<Client>, url: String, name: String, arguments: Value },
+    Tool { client: Arc<Client>, endpoint: McpEndpoint, name: String, arguments: Value },
     Command(ContainerRef, String),
 }
 
@@ -71,17 +74,15 @@ async fn a_request_is_sent(world: &mut World, step: &gherkin::Step, method: Stri
     exchange(world, step, Request::Http(client, request), receiver).await
 }
 
-/// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON.
+/// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON, and a table has headers.
 #[given(expr = "the tool {string} is called at {string} of the Service {string}")]
 #[when(expr = "the tool {string} is called at {string} of the Service {string}")]
 async fn a_tool_is_called(world: &mut World, step: &gherkin::Step, name: String, path: String, service: String) -> Step {
     let arguments = serde_json::from_str(if body(step).is_empty() { "{}" } else { body(step) }).map(Value::Object);
     let arguments = arguments.map_err(|error| Failure::broken(format!("the arguments of {name} are not a JSON object: {error}")))?;
-    if !headers(world, step)?.is_empty() {
-        return Err(Failure::broken("a tool call takes no table; write its arguments as JSON in a text below the step"));
-    }
+    let headers = headers(world, step)?.into_iter().collect();
     let (client, url, receiver) = connect(world, &service, &path).await?;
-    exchange(world, step, Request::Tool { client, url, name, arguments }, receiver).await
+    exchange(world, step, Request::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments }, receiver).await
 }
 
 /// Runs a command with `sh -c` in the first pod of the workload. Its output is the answer.
@@ -92,7 +93,7 @@ async fn a_command_is_run(world: &mut World, step: &gherkin::Step, command: Stri
     let (workload, container) = names::workload(&set, &name)?;
     let pods = workloads::running(world, &workload).await?;
     let receiver = Receiver { containers: workloads::containers(&workload), place: workload.object.place.clone() };
-    exchange(world, step, Request::Command(workloads::container_in(&pods[0], container), unescaped(&command)), receiver).await
+    exchange(world, step, Request::Command(container_in(&pods[0], container), unescaped(&command)), receiver).await
 }
 
 /// A `{string}` of a step, in which `\"` is a quote.
@@ -112,7 +113,7 @@ fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
     let rows = step.table.iter().flat_map(|table| &table.rows);
     rows.map(|row| {
         let [name, value] = &row[..] else { return Err(Failure::broken("each row of the table needs two cells: a header and its value")) };
-        world.evidence().secrets_of(&json!({ name: value }));
+        world.evidence().secrets_of_header(name, value);
         Ok((name.clone(), value.clone()))
     })
     .collect()
@@ -174,7 +175,7 @@ impl Request {
     fn title(&self) -> String {
         match self {
             Self::Http(_, request) => format!("{} {}", request.method, request.url),
-            Self::Tool { name, url, .. } => format!("the tool {name} at {url}"),
+            Self::Tool { name, endpoint, .. } => format!("the tool {name} at {}", endpoint.url),
             Self::Command(container, command) => format!("`{command}` in {container}"),
         }
     }
@@ -188,7 +189,7 @@ impl Request {
                 Err(reason) if reason.contains(": not connected") => return Ok(Look::NotYet(reason)),
                 Err(reason) => (Status::NoAnswer, reason),
             },
-            Self::Tool { client, url, name, arguments } => match client.call_tool(url, name, arguments.clone()).await? {
+            Self::Tool { client, endpoint, name, arguments } => match client.call_tool_at(endpoint, name, arguments.clone()).await? {
                 Called::Done(Value::String(text)) => (Status::ToolResult, text),
                 Called::Done(content) => (Status::ToolResult, content.to_string()),
                 Called::Refused(reason) => (Status::ToolError, reason),

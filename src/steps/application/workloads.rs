@@ -2,11 +2,11 @@
 
 use super::names;
 use crate::{
-    fault::{Deletion, delete_pod, key_of, kill_container},
+    fault::{Deletion, delete_pod, kill_container},
     manifest::{ObjectKey, Workload, json::holds},
     steps::{
         Failure, Step, World,
-        stage::live::{describe, is_ending, is_of, restarts},
+        stage::live::{container_in, describe, is_ending, is_of, probe_time, restarts},
     },
     target::{ContainerRef, Kill},
     wait::{Look, Until},
@@ -14,7 +14,6 @@ use crate::{
 use cucumber::{given, then, when};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
-use std::time::Duration;
 
 /// Waits until all pods of this Deployment, StatefulSet, DaemonSet or Pod are ready.
 #[given(expr = "the workload {string} is ready")]
@@ -48,11 +47,6 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
     try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
     replaced(world, &workload, &old, |before, now| restarts(now, container) > restarts(before, container)).await
-}
-
-pub(super) fn container_in(pod: &Value, container: &str) -> ContainerRef {
-    let key = key_of(pod);
-    ContainerRef { namespace: key.namespace, pod: key.name, container: container.to_owned() }
 }
 
 /// The first time that a step names a workload: scales it up if it has no replicas, and waits until it is ready.
@@ -116,15 +110,4 @@ async fn ready(world: &mut World, workload: &Workload<'_>, counts: impl Fn(&Valu
 /// The containers of a workload, for a wait that ends when one crash-loops.
 pub(super) fn containers(workload: &Workload<'_>) -> Vec<(ObjectKey, String)> {
     workload.containers().map(|container| (workload.object.key(), container.name().to_owned())).collect()
-}
-
-/// The time that the probes allow for a start. A StatefulSet starts one pod after the other.
-fn probe_time(workload: &Workload<'_>) -> Duration {
-    let probes = workload.containers().flat_map(|container| ["startupProbe", "readinessProbe"].map(|probe| container.json.get(probe)));
-    let seconds = probes.flatten().map(|probe| {
-        let field = |name: &str, default| probe[name].as_u64().unwrap_or(default);
-        field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field("failureThreshold", 3)
-    });
-    let pods = workload.replicas().filter(|_| workload.object.kind() == "StatefulSet").unwrap_or(1).max(1);
-    Duration::from_secs(seconds.sum::<u64>() * pods)
 }

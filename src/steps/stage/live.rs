@@ -1,7 +1,12 @@
 //! Live pods and events as steps read them; it waits for nothing and judges nothing.
 
-use crate::{fault::key_of, manifest::ObjectKey};
+use crate::{
+    fault::key_of,
+    manifest::{ObjectKey, Workload},
+    target::ContainerRef,
+};
 use serde_json::Value;
+use std::time::Duration;
 
 /// Whether the pod is about to be gone.
 pub(in crate::steps) fn is_ending(pod: &Value) -> bool {
@@ -88,6 +93,22 @@ pub(in crate::steps) fn makes(workload: &ObjectKey, object: &Value) -> bool {
 pub(in crate::steps) fn restarts(pod: &Value, container: &str) -> u64 {
     let statuses = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
     statuses.filter(|status| status["name"] == container).find_map(|status| status["restartCount"].as_u64()).unwrap_or(0)
+}
+
+pub(in crate::steps) fn container_in(pod: &Value, container: &str) -> ContainerRef {
+    let key = key_of(pod);
+    ContainerRef { namespace: key.namespace, pod: key.name, container: container.to_owned() }
+}
+
+/// The time that the probes allow for a start. A StatefulSet starts one pod after the other.
+pub(in crate::steps) fn probe_time(workload: &Workload<'_>) -> Duration {
+    let probes = workload.containers().flat_map(|container| ["startupProbe", "readinessProbe"].map(|probe| container.json.get(probe)));
+    let seconds = probes.flatten().map(|probe| {
+        let field = |name: &str, default| probe[name].as_u64().unwrap_or(default);
+        field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field("failureThreshold", 3)
+    });
+    let pods = workload.replicas().filter(|_| workload.object.kind() == "StatefulSet").unwrap_or(1).max(1);
+    Duration::from_secs(seconds.sum::<u64>() * pods)
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use crate::{
         FILE,
         mcp::{ServerConfig, ServerKind},
     },
-    fault::key_of,
     manifest::{
         ManifestSet, Object, ObjectKey, Workload,
         json::{condition, holds},
@@ -19,7 +18,7 @@ use crate::{
         Failure, Step, World,
         stage::{
             Stage,
-            live::{describe, is_ending, is_of},
+            live::{container_in, describe, is_ending, is_of, probe_time},
             servers::{SERVERS, Server as Configured, services},
         },
     },
@@ -49,7 +48,7 @@ pub(super) struct Server {
     pub(super) tools: Vec<Tool>,
     /// The registration that it has accepted in this scenario.
     pub(super) accepted: Option<Invocation>,
-    /// How long its probes delay readiness.
+    /// The time that its probes allow for a start.
     pub(super) probe_delay: Duration,
 }
 
@@ -131,9 +130,6 @@ impl Stage {
         let container =
             containers.min_by_key(|container| !set.environment(container).iter().any(|variable| variable.name.starts_with("REDIS_")));
         let container = container.ok_or_else(missing)?;
-        let delay = |probe: &str| {
-            ["initialDelaySeconds", "periodSeconds"].iter().filter_map(|field| container.json[probe][field].as_u64()).sum::<u64>()
-        };
         let kind = match name {
             "postgres" => ServerKind::Postgres,
             "minio" => ServerKind::Minio,
@@ -154,7 +150,7 @@ impl Stage {
             config,
             tools: Vec::new(),
             accepted: None,
-            probe_delay: Duration::from_secs(delay("startupProbe") + delay("readinessProbe")),
+            probe_delay: probe_time(&workload),
             workload: key,
         })
     }
@@ -178,11 +174,7 @@ impl Stage {
         self.has_a_program(&server.workload, "mcp-server")?;
         self.evidence().secret(PASSWORD);
         let ServerConfig { headers, register, call, environment, .. } = &server.config;
-        // `Bearer` is not a part of the secret.
-        let is_login = |name: &str| ["auth", "key", "token", "secret", "cookie"].iter().any(|word| name.to_lowercase().contains(word));
-        for (_, value) in headers.iter().filter(|(name, _)| is_login(name)) {
-            self.evidence().secret(value.rsplit(' ').next().unwrap_or(value));
-        }
+        headers.iter().for_each(|(name, value)| self.evidence().secrets_of_header(name, value));
         let values = Values::unreachable(server.kind, "tenant");
         self.evidence().secrets_of(&[&register.arguments, &call.arguments, environment].into_iter().map(|map| values.fill(map)).collect());
         let scalable =
@@ -216,8 +208,7 @@ impl Stage {
     }
 
     pub(super) async fn server_container(&mut self, server: &Server) -> Step<ContainerRef> {
-        let pod = key_of(&self.ready_pod(server, None).await?);
-        Ok(ContainerRef { namespace: pod.namespace, pod: pod.name, container: server.container.clone() })
+        Ok(container_in(&self.ready_pod(server, None).await?, &server.container))
     }
 }
 
@@ -271,7 +262,7 @@ impl World {
     /// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner error is a rejection.
     async fn list_tools(&mut self, server: &Server) -> Step<Result<Vec<Tool>, (u16, String)>> {
         let client = self.client().await?;
-        let wait = Until::within(self.stage.patience() + server.probe_delay).every(Duration::from_millis(100));
+        let wait = Until::within(self.stage.patience()).every(Duration::from_millis(100));
         let answer = wait.met::<_, Failure, _>(format!("{server} to answer"), || async {
             Ok(match client.list_tools(&server.endpoint).await? {
                 Listed::Tools(tools) => Look::Ready(Ok(tools)),
