@@ -26,22 +26,30 @@ pub(super) fn is_listed(list: &str, word: &str) -> bool {
 
 /// What a name says about its value.
 pub(super) fn confidence(name: &str) -> Confidence {
-    let words = words(name);
+    let mut words = words(name);
+    // Variables such as `API_KEYS` hold several. Fields such as `imagePullSecrets` hold names.
+    let is_variable = name.contains('_') && !name.contains(char::is_lowercase);
+    if let Some(plural) = words.last_mut().filter(|last| is_variable && is_listed("keys secrets", last)) {
+        plural.pop();
+    }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
     let is_password = |word: &String| {
         is_listed("pw psw pswd masterauth primaryauth", word)
             || !is_listed("askpass bypass compass nopass oldpwd", word)
                 && ["password", "passwords", "passwd", "passphrase", "pass", "pwd"].iter().any(|end| word.ends_with(end))
     };
-    let is_credential =
-        |word: &String| is_listed("auth credential credentials creds", word) || word.ends_with("secret") || word.ends_with("token");
+    let is_credential = |word: &String| {
+        is_listed("auth credential credentials creds authorization", word) || word.ends_with("secret") || word.ends_with("token")
+    };
     let is_key = words.concat().strip_suffix("key").is_some_and(|rest| KEYS.split(' ').any(|kind| rest.ends_with(kind)));
     if !words.iter().any(|word| is_password(word) || is_credential(word) || word.ends_with("key") || word == "salt")
         || is_listed("key proxy_pass", name)
-        || is_listed(DESCRIPTIONS, last)
         || is_listed(SWITCHES, first)
     {
         Confidence::None
+    } else if is_listed(DESCRIPTIONS, last) {
+        // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold either.
+        if is_variable && is_listed("header id server service user", last) { Confidence::Weak } else { Confidence::None }
     } else if is_key || is_credential(last) || last != "key" && words.iter().any(is_password) {
         Confidence::Strong
     } else {
@@ -61,4 +69,15 @@ fn words(name: &str) -> Vec<String> {
         spaced.push(if letter.is_ascii_alphabetic() { letter.to_ascii_lowercase() } else { ' ' });
     }
     spaced.split_whitespace().map(ToOwned::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Confidence::*, *};
+
+    #[test]
+    fn plurals_and_qualified_names_may_hold_passwords() {
+        let names = ["MCP_API_KEYS", "CLIENT_SECRETS", "AUTHORIZATION", "DB_PASSWORD_APP_USER", "imagePullSecrets", "DB_PASSWORD_FILE"];
+        assert_eq!(names.map(confidence), [Strong, Strong, Strong, Weak, None, None]);
+    }
 }
