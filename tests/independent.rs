@@ -31,6 +31,14 @@ patches:
         value: [{name: source, mountPath: /app/src/mcp_servers/tenants.py, subPath: tenants.py}]
 ";
 
+/// The servers may reach only Redis and DNS, and nothing may come in. A tenant's backend must be reached all the same.
+const DEFAULT_DENY: &str = "---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: default-deny, namespace: mcp}
+spec: {podSelector: {}, policyTypes: [Ingress, Egress], egress: [{ports: [{port: 6379}, {port: 53, protocol: UDP}]}]}
+";
+
 fn succeed(command: &mut Command) {
     let output = command.output().expect("the command starts");
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -95,6 +103,8 @@ fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     let copy = copy_of("mcp");
     fs::write(copy.path().join("redis-conformance.yaml"), "registries: {offline: true}").expect("written");
+    let policy = copy.path().join("k8s/redis-networkpolicy.yaml");
+    fs::write(&policy, fs::read_to_string(&policy).expect("the policy") + DEFAULT_DENY).expect("written");
     let tags = "@MCP-P9 or @MCP-P11 or @MCP-R1 or @MCP-R2 or @MCP-S2 or @MCP-S4 or @MCP-S6";
     let report = verify("mcp", &copy, &["--manifests", ".", "--tags", tags]);
     let outcomes = report::outcomes(&report);

@@ -30,6 +30,32 @@ pub(in crate::steps) async fn admit_clients(target: &dyn Target, namespace: &str
     Ok(past_some)
 }
 
+/// Opens the way to a pod of ours with these labels. It plays a service outside the cluster, about which the policies say nothing.
+pub(in crate::steps) async fn admit_to(target: &dyn Target, namespace: &str, pod: &str, labels: &Value) -> Step {
+    let mut theirs = target.list("NetworkPolicy", Some(namespace)).await?;
+    theirs.retain(|policy| !name(policy).ends_with(OURS));
+    if theirs.is_empty() {
+        return Ok(());
+    }
+    let selector = json!({ "matchLabels": labels });
+    let into = (pod.to_owned(), json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] }));
+    let out = theirs.iter().filter(|policy| isolates(policy, "Egress")).map(|policy| {
+        let spec = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Egress"], "egress": [{ "to": [{ "podSelector": selector }] }] });
+        (format!("{}-to-{pod}", name(policy)), spec)
+    });
+    let policies = out.chain([into]).map(|(name, spec)| network_policy(namespace, &format!("{name}-{OURS}"), &spec));
+    target.apply(&policies.map(|policy| Object::made(policy, Place::default())).collect::<Vec<_>>()).await?;
+    Ok(())
+}
+
+fn network_policy(namespace: &str, name: &str, spec: &Value) -> Value {
+    json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": { "name": name, "namespace": namespace }, "spec": spec })
+}
+
+fn isolates(policy: &Value, direction: &str) -> bool {
+    json::list(policy, "/spec/policyTypes").iter().any(|of| of == direction)
+}
+
 fn name(policy: &Value) -> &str {
     json::text(policy, "/metadata/name")
 }
@@ -38,21 +64,17 @@ fn name(policy: &Value) -> &str {
 fn beside(policy: &Value) -> Vec<Value> {
     let (label, value) = CLIENT_LABEL;
     let client = json!({ "matchLabels": { label: value } });
-    let ours = |name: String, spec: Value| {
-        json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
-            "metadata": { "name": name, "namespace": policy["metadata"]["namespace"] }, "spec": spec })
-    };
-    let isolates = |direction: &str| json::list(policy, "/spec/policyTypes").iter().any(|of| of == direction);
+    let ours = |name: String, spec: Value| network_policy(json::text(policy, "/metadata/namespace"), &name, &spec);
     let into = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Ingress"], "ingress": [{ "from": [{ "podSelector": client }] }] });
     let out = json!({ "podSelector": client, "policyTypes": ["Egress"], "egress": [{}] });
-    let into = isolates("Ingress").then(|| {
+    let into = isolates(policy, "Ingress").then(|| {
         let mut into = ours(format!("{}-{OURS}", name(policy)), into);
         // Alone it would isolate whom nobody wants isolated any more: it goes with the other one.
         into["metadata"]["ownerReferences"] = json!([{ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
             "name": policy["metadata"]["name"], "uid": policy["metadata"]["uid"] }]);
         into
     });
-    into.into_iter().chain(isolates("Egress").then(|| ours(OURS.to_owned(), out))).collect()
+    into.into_iter().chain(isolates(policy, "Egress").then(|| ours(OURS.to_owned(), out))).collect()
 }
 
 #[cfg(test)]

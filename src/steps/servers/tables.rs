@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DATABASE: &str = "Redis DB";
 const PORT: &str = "Port";
+/// Words of a row that only reserves a number.
+const UNASSIGNED: [&str; 9] = ["available", "free", "unused", "next", "new", "reserved", "future", "tbd", "unassigned"];
 
 /// The number in a cell such as `3` or `DB 3`.
 fn number(cell: &str) -> Option<u64> {
@@ -102,8 +104,7 @@ impl World {
         let (path, text) = self.stage.tree_file(name).await?;
         let page = Document::parse(&text, &path);
         let table = page.tables.iter().find_map(|table| Some((table, column(table, DATABASE)?)));
-        let is_assigned =
-            |row: &&Row| !words(&row.cells.join(" ")).iter().any(|word| ["available", "free", "unused"].contains(&word.as_str()));
+        let is_assigned = |row: &&Row| !words(&row.cells.join(" ")).iter().any(|word| UNASSIGNED.contains(&word.as_str()));
         let listed: Vec<u64> = table
             .iter()
             .flat_map(|(table, index)| table.rows.iter().filter(is_assigned).filter_map(|row| number(row.cell(*index))))

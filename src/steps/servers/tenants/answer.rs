@@ -87,10 +87,51 @@ pub(super) fn contains(value: &Value, text: &str) -> bool {
 
 /// Whether the answer to a registration warns of something that the usual answer does not.
 pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
-    const WARNINGS: [&str; 12] =
-        ["false", "not", "cannot", "warning", "memory", "session", "lost", "failed", "error", "refused", "unavailable", "degraded"];
+    const WARNINGS: [&str; 16] = [
+        "false",
+        "not",
+        "cannot",
+        "warning",
+        "memory",
+        "session",
+        "lost",
+        "failed",
+        "error",
+        "refused",
+        "unavailable",
+        "degraded",
+        "restart",
+        "only",
+        "unable",
+        "unsaved",
+    ];
     let count = |value: &Value| words(&value.to_string()).iter().filter(|word| WARNINGS.contains(&word.as_str())).count();
     count(answer) > count(usual)
+}
+
+/// Whether a log line reports a problem with Redis or with saving.
+pub(super) fn is_outage_warning(line: &str) -> bool {
+    let line = line.to_lowercase();
+    let has = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
+    has(&["redis", "6379", "connect", "persist", "sav", "stor", "memory"])
+        && has(&[
+            "warn",
+            "err",
+            "fail",
+            "refused",
+            "unavail",
+            "unreach",
+            "unable",
+            "not ",
+            "n't ",
+            "no redis",
+            "without",
+            "lost",
+            "down",
+            "timeout",
+            "timed out",
+        ])
+        && !has(&["deprecat"])
 }
 
 /// The first argument that the stored JSON lacks. Fields may be renamed, nested or joined to a URL. The key holds the tenant's id.
@@ -119,6 +160,15 @@ mod tests {
     use super::*;
     use rstest::rstest;
     use serde_json::json;
+
+    #[rstest]
+    #[case("Warning: Redis not available for tenant persistence", true)]
+    #[case("ECONNREFUSED 10.0.0.1:6379", true)]
+    #[case("INFO saving tenant to Redis", false)]
+    #[case("redis/client.py: DeprecationWarning", false)]
+    fn only_a_line_about_the_outage_is_a_warning(#[case] line: &str, #[case] expected: bool) {
+        assert_eq!(is_outage_warning(line), expected);
+    }
 
     #[rstest]
     #[case(json!({ "success": false, "message": "no" }), true)]

@@ -3,7 +3,7 @@
 use super::{Server, tools::words};
 use crate::{
     config::mcp::ServerKind,
-    steps::{Step, World, manifests::pods::lone_pod, stage::Stage},
+    steps::{Step, World, access::admission::admit_to, manifests::pods::lone_pod, stage::Stage},
 };
 use cucumber::given;
 use serde_json::{Map, Value, json};
@@ -142,7 +142,9 @@ impl Stage {
         container["name"] = json!("server");
         container["readinessProbe"] = json!({ "tcpSocket": { "port": port(kind) }, "periodSeconds": 1, "failureThreshold": 60 });
         container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "64Mi" } });
-        let mut pod = lone_pod(&namespace, &name, &json!({ "app": name }), UID, container);
+        let labels = json!({ "app": name });
+        admit_to(target.as_ref(), &namespace, &name, &labels).await?;
+        let mut pod = lone_pod(&namespace, &name, &labels, UID, container);
         pod.json["spec"]["volumes"] = json!([{ "name": "data", "emptyDir": {} }]);
         let key = pod.key();
         let applied = target.apply(&[pod]).await?;

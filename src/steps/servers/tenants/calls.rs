@@ -2,7 +2,7 @@
 
 use super::{
     Server,
-    answer::{contains, interpret},
+    answer::{contains, interpret, is_outage_warning},
     behind::{Values, marker},
     restarted::unknown_environment,
     tools::{Invocation, Purpose},
@@ -102,7 +102,7 @@ pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String
     Ok(())
 }
 
-/// The server must have logged a warning, or a line about Redis, since Redis was stopped.
+/// The server must have logged a problem with Redis or with saving since Redis was stopped.
 #[then(expr = "the {string} server has logged a warning")]
 async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> Step {
     for server in world.servers(&server).await? {
@@ -112,7 +112,7 @@ async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> S
         let line = wait.met::<_, Failure, _>(format!("a warning in the log of {server}"), || async {
             let log = target.logs(&container, false).await?;
             let log = String::from_utf8_lossy(log.get(before..).unwrap_or(&log));
-            let warning = log.lines().find(|line| ["warn", "redis"].iter().any(|word| line.to_lowercase().contains(word)));
+            let warning = log.lines().find(|line| is_outage_warning(line));
             Ok(warning.map_or_else(|| Look::NotYet(format!("{} other lines", log.lines().count())), |line| Look::Ready(line.to_owned())))
         });
         world.stage.note(format!("{server} logs: {}", line.await?));

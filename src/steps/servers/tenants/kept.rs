@@ -193,8 +193,9 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
         world.for_each_number(&server, &["SET", "cache:{}", "1"], OTHER_KEYS).await?;
     }
     for server in world.servers(&name).await? {
-        for tenant in (0..count).map(|number| format!("tenant{number}")) {
-            world.register(&server, &tenant, None).await?;
+        // Two backends show whether each tenant gets its own pool back.
+        for (tenant, text) in (0..count).map(|number| format!("tenant{number}")).zip([DEFAULT_TEXT, "invoices"].into_iter().cycle()) {
+            world.register(&server, &tenant, Some(text)).await?;
             world.data.tenants.numbered.push(server.tenant_key(&tenant));
         }
     }

@@ -4,13 +4,12 @@ use super::{
     Server,
     answer::{as_text, scalars},
     server::needs_config,
-    told::set_variable,
+    told::{containers, set_variable},
     tools::{Purpose, words},
 };
 use crate::{
     fault,
     fault::{Deletion, key_of},
-    manifest::json::list,
     steps::{Failure, Step, World, stage::Stage},
     target::Kill,
     wait::{Look, Until},
@@ -28,14 +27,25 @@ impl Stage {
 }
 
 impl World {
-    /// Patches the pod spec of each server, restarts it, and waits until only its new pod runs.
-    async fn roll_out_servers(&mut self, changes: Vec<(Server, Value)>) -> Step {
-        let mut old = Vec::new();
-        for (server, spec) in changes {
+    /// Restarts each server with these additional variables, and waits until only its new pod runs.
+    async fn roll_out_servers(&mut self, changes: Vec<(Server, Map<String, Value>)>) -> Step {
+        let (target, mut old) = (self.stage.target().await?, Vec::new());
+        for (server, variables) in changes {
             let uid = self.stage.ready_pod(&server, None).await?["metadata"]["uid"].take();
             self.a_fault_begins(&format!("{} is rolled out anew", server.workload.name));
-            let template = json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } }, "spec": spec });
-            self.stage.target().await?.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
+            if variables.is_empty() {
+                let template = json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
+                target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
+            } else {
+                // Not a patch: only `apply` gives host names the namespaces that they have on a cluster.
+                let mut workload = self.stage.with_one_replica(&server)?;
+                let template = &mut workload.json["spec"]["template"];
+                template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
+                for container in containers(&mut template["spec"]).filter(|container| container["name"] == server.container) {
+                    variables.iter().for_each(|(name, value)| set_variable(container, name, &as_text(value)));
+                }
+                target.apply(&[workload]).await?;
+            }
             old.push((server, uid));
         }
         for (server, uid) in &old {
@@ -49,7 +59,7 @@ impl World {
 #[when(expr = "the {string} server is rolled out anew")]
 async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
     let servers = world.servers(&server).await?;
-    world.roll_out_servers(servers.into_iter().map(|server| (server, json!({}))).collect()).await
+    world.roll_out_servers(servers.into_iter().map(|server| (server, Map::new())).collect()).await
 }
 
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
@@ -101,7 +111,7 @@ pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
 /// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says, and waits for the new pod.
 #[when(expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}")]
 async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: String, tenant: String, text: String) -> Step {
-    let (servers, set, mut changes) = (world.servers(&server).await?, world.stage.set()?, Vec::new());
+    let (servers, mut changes) = (world.servers(&server).await?, Vec::new());
     for server in &servers {
         let mut templates = server.config.environment.clone();
         if templates.is_empty() {
@@ -113,12 +123,7 @@ async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: S
             world.data.tenants.in_guessed_variable.extend((!server.is_example).then(|| server.tenant_key(&tenant)));
         }
         let variables = world.tenant_values(server, &tenant, Some(&text)).await?.fill(&templates);
-        let workload = set.get(&server.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", server.workload)))?;
-        let mut containers = list(&workload.json, "/spec/template/spec/containers").to_vec();
-        for container in containers.iter_mut().filter(|container| container["name"] == server.container) {
-            variables.iter().for_each(|(name, value)| set_variable(container, name, &as_text(value)));
-        }
-        changes.push((server.clone(), json!({ "containers": containers })));
+        changes.push((server.clone(), variables));
     }
     match world.roll_out_servers(changes).await {
         Err(failure) if failure.is_violation() && !world.data.tenants.in_guessed_variable.is_empty() => Err(unknown_environment(&servers)?),

@@ -158,18 +158,37 @@ impl Stage {
     /// The servers that [`EACH`] stands for. The user's own come before our examples, and the two that the documents describe in detail
     /// before the third. If none can run, the first is returned, and starting it says why.
     fn testable_servers(&self) -> Step<Vec<Server>> {
-        let mut all: Vec<Server> = SERVERS.iter().filter_map(|(name, ..)| self.find_server(name).ok()).collect();
+        let mut all = Vec::new();
+        for (name, ..) in SERVERS {
+            match self.find_server(name) {
+                Ok(server) => all.push(server),
+                // A server that is there and cannot be reached is not passed over.
+                Err(failure) if failure.is_violation() && name != "pdf-generator" => return Err(failure),
+                Err(_) => {}
+            }
+        }
         let applied = self.applied()?;
         let lacks_image = |server: &Server| applied.without_program.iter().any(|without| without.owner == server.workload);
         let rank = |server: &Server| (lacks_image(server), server.is_example, server.kind == ServerKind::PdfGenerator);
         let Some(best) = all.iter().map(rank).min() else { return self.find_server(SERVERS[0].0).map(|server| vec![server]) };
         for server in all.extract_if(.., |server| rank(server) != best).filter(|server| server.kind != ServerKind::PdfGenerator) {
-            self.case.subject.remark(format!("{server} is left out of the scenarios about any MCP server: its image is not available"));
+            self.case.subject.remark(format!(
+                "the tenants of {server} are not tested: its image is not available; add it with `redis-conformance images load FILE`"
+            ));
         }
         Ok(all)
     }
 
     /// One pod only: another one could answer from its memory for a pod that has lost its tenants.
+    pub(super) fn with_one_replica(&self, server: &Server) -> Step<Object> {
+        let workload = self.set()?.get(&server.workload).cloned();
+        let mut workload = workload.ok_or_else(|| Failure::broken(format!("{} is not in its set", server.workload)))?;
+        if matches!(workload.kind(), "Deployment" | "StatefulSet") {
+            workload.json["spec"]["replicas"] = json!(1);
+        }
+        Ok(workload)
+    }
+
     async fn start_server(&mut self, server: &Server) -> Step {
         self.has_a_program(&server.workload, "mcp-server")?;
         self.evidence().secret(PASSWORD);
@@ -177,12 +196,7 @@ impl Stage {
         headers.iter().for_each(|(name, value)| self.evidence().secrets_of_header(name, value));
         let values = Values::unreachable(server.kind, "tenant");
         self.evidence().secrets_of(&[&register.arguments, &call.arguments, environment].into_iter().map(|map| values.fill(map)).collect());
-        let scalable =
-            self.set()?.get(&server.workload).filter(|workload| matches!(workload.kind(), "Deployment" | "StatefulSet")).cloned();
-        if let Some(mut workload) = scalable {
-            workload.json["spec"]["replicas"] = json!(1);
-            self.target().await?.apply(&[workload]).await?;
-        }
+        self.target().await?.apply(&[self.with_one_replica(server)?]).await?;
         Ok(())
     }
 

@@ -14,7 +14,7 @@ pub(super) fn set_variable(container: &mut Value, name: &str, value: &str) {
     container["env"] = std::iter::once(json!({ "name": name, "value": value })).chain(others).collect();
 }
 
-fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     spec["containers"].as_array_mut().into_iter().flatten()
 }
 
