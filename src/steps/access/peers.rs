@@ -61,6 +61,28 @@ fn peer_named(set: &ManifestSet, redis: &Redis, name: &str, port: u16) -> (Peer,
     (Peer { namespace, labels }, of_namespace)
 }
 
+/// A pod for each peer of Redis' policies that is neither Redis' own nor one of the `expected` pods.
+fn other_peers(set: &ManifestSet, redis: &Redis, expected: &[Peer]) -> Vec<Peer> {
+    let own = redis.workload.namespace.as_str();
+    let rules = redis.role.policies.iter().filter_map(|key| set.get(key)).flat_map(|policy| json::list(&policy.json, "/spec/ingress"));
+    let peers = rules.flat_map(|rule| json::list(rule, "/from")).filter(|peer| peer["ipBlock"].is_null());
+    let pods = peers.filter_map(|peer| {
+        let mut of_namespace = wanted_labels(&peer["namespaceSelector"], own);
+        let namespace = of_namespace.remove(NAMESPACE_NAME).or_else(|| of_namespace.is_empty().then(|| own.to_owned()))?;
+        let mut labels = wanted_labels(&peer["podSelector"], "unrelated");
+        let is_selected = |pod: &Peer| {
+            let has: serde_json::Map<String, Value> = pod.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+            pod.namespace == namespace && (labels.is_empty() || selector::matches(&peer["podSelector"], &has))
+        };
+        if expected.iter().any(is_selected) || ["prometheus", "monitoring"].iter().any(|name| peer.to_string().contains(name)) {
+            return None;
+        }
+        labels.entry("app".into()).or_insert_with(|| "unrelated".into());
+        Some(Peer { namespace, labels })
+    });
+    pods.collect()
+}
+
 /// Connects from pods with the labels of each workload that uses Redis, and from unrelated pods, which must be kept out.
 #[then("only the workloads that use Redis reach it")]
 async fn only_its_clients_reach_redis(world: &mut World) -> Step {
@@ -89,6 +111,12 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
         connections.push(Connection { from, port, allowed: true });
         connections.extend(strangers(&redis, port));
     }
+    let own = roles.servers().map(|server| &server.id.workload).chain(roles.exporters.iter().map(|exporter| &exporter.id.workload));
+    let own = own.filter_map(|key| Some(Peer::of(&Workload::of(set.get(key)?)?)));
+    let expected: Vec<Peer> =
+        connections.iter().filter(|connection| connection.allowed).map(|connection| connection.from.clone()).chain(own).collect();
+    let port = redis.role.server.entrance().0;
+    connections.extend(other_peers(&set, &redis, &expected).into_iter().map(|from| Connection { from, port, allowed: false }));
     world.try_connections(connections).await
 }
 
@@ -115,12 +143,29 @@ mod tests {
         "prometheus with the label app: prometheus"
     )]
     fn an_application_has_the_labels_by_which_the_policy_names_it(#[case] name: &str, #[case] peer: &str, #[case] expected: &str) {
+        let set = admitting(peer);
+        let (found, _) = peer_named(&set, &Redis::in_set(&set, None).expect("a Redis"), name, 9121);
+        assert_eq!(found.to_string(), format!("a pod of {expected}"));
+    }
+
+    #[rstest::rstest]
+    #[case::the_application("podSelector: {matchLabels: {app: shop}}", None)]
+    #[case::another("podSelector: {matchLabels: {app: web}}", Some("a pod of a with the label app: web"))]
+    #[case::a_namespace(
+        "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: b}}",
+        Some("a pod of b with the label app: unrelated")
+    )]
+    fn each_other_peer_of_the_policy_is_tried(#[case] peer: &str, #[case] expected: Option<&str>) {
+        let set = admitting(peer);
+        let others = other_peers(&set, &Redis::in_set(&set, None).expect("a Redis"), &[Peer::new("a", "app", "shop")]);
+        assert_eq!(others.first().map(ToString::to_string).as_deref(), expected);
+    }
+
+    fn admitting(peer: &str) -> ManifestSet {
         let text = "{apiVersion: v1, kind: Pod, metadata: {name: r, namespace: a}, spec: {containers: [{name: r, image: redis}]}}
 ---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: r, namespace: a},
  spec: {podSelector: {}, ingress: [{from: [{PEER}], ports: [{port: 9121}]}]}}";
-        let set = ManifestSet::parse(&text.replace("PEER", peer), "a.yaml").expect("manifests");
-        let (found, _) = peer_named(&set, &Redis::in_set(&set, None).expect("a Redis"), name, 9121);
-        assert_eq!(found.to_string(), format!("a pod of {expected}"));
+        ManifestSet::parse(&text.replace("PEER", peer), "a.yaml").expect("manifests")
     }
 }
