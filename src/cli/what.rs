@@ -112,8 +112,13 @@ impl What {
             let folder = path.parent().map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder });
             folder.filter(|_| is_compose).map_or_else(|| manifest::home(&path), Path::to_path_buf)
         });
-        let beside = self.manifests.iter().flat_map(|path| manifest::neighbourhood(path)).filter(|folder| folder.is_dir());
-        let beside = beside.flat_map(|folder| manifest::compose::files_of(&folder).into_iter().chain([folder.join("template/k8s")]));
+        let folders = self.manifests.iter().flat_map(|path| manifest::neighbourhood(path)).filter(|folder| folder.is_dir());
+        let beside = folders.flat_map(|folder| {
+            let mut files = manifest::compose::files_of(&folder);
+            files.extend((!files.is_empty()).then(|| folder.join(".env")));
+            files.into_iter().chain([folder.join("template/k8s")])
+        });
+        let beside = beside.chain(self.manifests.as_deref().and_then(crate::monitoring::Dashboard::file_near));
         trees.chain(beside.filter(|path| path.exists())).chain(self.with.iter().chain(&self.values).cloned()).collect()
     }
 
