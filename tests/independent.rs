@@ -116,6 +116,15 @@ fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
     assert_eq!(pasted.mcp.values().map(|server| server.environment.is_empty()).collect::<Vec<_>>(), [false, false]);
 }
 
+#[test]
+fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
+    let _machine = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    let tags = "@HA-3 or @HA-18 or @HA-21 or @HA-25";
+    let report =
+        verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--tags", tags, "--jobs", "9"]);
+    assert_eq!((undecided(&report), report::outcomes(&report).len()), (vec![], 4));
+}
+
 #[rstest]
 #[case::never_reconnects("never-reconnects", "MCP-S7", "a new tenant is not in Redis")]
 #[case::does_not_load("does-not-load-at-start", "MCP-R2", "did not load")]

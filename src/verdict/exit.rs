@@ -43,7 +43,7 @@ documented! {
     Exit, code: u8 {
         /// Every guarantee that could be tested holds.
         Conformant = 0,
-        /// A guarantee is violated, or the manifests cannot be applied.
+        /// A guarantee is violated or blocked, an exporter crashes, or the manifests cannot be applied.
         Violated = 1,
         /// The command line or the config file is wrong.
         Usage = 2,

@@ -54,7 +54,10 @@ impl World {
                         _ => continue 'pods,
                     }
                 }
-                return Err(Failure::skipped(format!("Sentinel accepts none of the passwords that the manifests give it ({})", id.place)));
+                return Err(Failure::skipped(format!(
+                    "Sentinel accepts none of the passwords that the manifests give it ({}); let its start script take the password from a Secret unchanged",
+                    id.place
+                )));
             }
             // The step that waits for the Sentinels reports why they do not answer.
             let crashes = pods.iter().any(|pod| is_of(pod, &id.workload) && crate::target::hopeless(pod, &id.name, 1).is_some());
