@@ -2,10 +2,16 @@
 
 mod topics;
 
-use crate::{manifest::Place, steps::World};
-use cucumber::codegen::{
-    StepConstructor, WorldInventory,
-    inventory::{self, Collect},
+use crate::{
+    manifest::Place,
+    steps::{Failure, Step, World},
+};
+use cucumber::{
+    codegen::{
+        StepConstructor, WorldInventory,
+        inventory::{self, Collect},
+    },
+    gherkin,
 };
 use std::{path::PathBuf, sync::Arc};
 use topics::TOPICS;
@@ -67,6 +73,15 @@ fn readable(pattern: &str) -> String {
         text = text.replace(pattern, name);
     }
     text.replace(r"\-", "-")
+}
+
+/// The table below a phrase, its header first; each row has as many cells.
+pub(super) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
+    let table = step.table.as_ref().ok_or_else(|| Failure::broken("this phrase needs a table"))?;
+    match table.rows.iter().find(|row| row.len() != table.rows[0].len()) {
+        Some(row) => Err(Failure::broken(format!("a row of the table has another number of cells than its header: {}", row.join(" | ")))),
+        None => Ok(table.rows.clone()),
+    }
 }
 
 #[cfg(test)]

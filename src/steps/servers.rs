@@ -10,6 +10,7 @@ use crate::{
     manifest::{Place, Workload},
     steps::{
         Failure, Step, World,
+        phrase::rows,
         servers::tenants::nobody_on,
         stage::servers::{CALCULATOR, Server, Where, services, targets, variable},
     },
@@ -18,15 +19,6 @@ use crate::{
 use cucumber::{gherkin, then, when};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The table below a phrase, its header first; each row has as many cells.
-pub(super) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
-    let table = step.table.as_ref().ok_or_else(|| Failure::broken("this phrase needs a table"))?;
-    match table.rows.iter().find(|row| row.len() != table.rows[0].len()) {
-        Some(row) => Err(Failure::broken(format!("a row of the table has another number of cells than its header: {}", row.join(" | ")))),
-        None => Ok(table.rows.clone()),
-    }
-}
 
 fn listed(places: &[Place]) -> String {
     places.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")

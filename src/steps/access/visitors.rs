@@ -7,7 +7,7 @@ use crate::{
         Failure, Step, World,
         faults::ask,
         manifests::pods::lone_pod,
-        servers::rows,
+        phrase::rows,
         stage::{Stage, obstacles::nothing_stands_for},
     },
     target::{

@@ -1,10 +1,10 @@
 //! Steps that compare a Markdown table with a document or with the manifests. Headings and spelling are the team's own.
 
-use super::{rows, tenants::words};
+use super::tenants::words;
 use crate::{
     manifest::Place,
     runbook::{Document, Row, Table},
-    steps::{Failure, Step, World},
+    steps::{Failure, Step, World, phrase::rows},
 };
 use cucumber::{gherkin, then};
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     config::mcp::ServerKind,
-    steps::{Failure, Step, World, servers::rows},
+    steps::{Failure, Step, World, phrase::rows},
     traffic::Called,
 };
 use cucumber::{gherkin, given, then, when};
