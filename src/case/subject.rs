@@ -1,7 +1,7 @@
 //! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
 
 use crate::{
-    config::mcp::McpConfig,
+    config::Config,
     manifest::{ManifestError, ManifestSet, Object, Place, Roles, compose, neighbourhood, roles::ContainerId},
     spec::System,
     target::WithoutProgram,
@@ -44,8 +44,8 @@ pub(crate) struct Crash {
 pub struct Subject {
     /// The system.
     pub system: System,
-    /// What the config file says about its MCP servers.
-    pub(crate) mcp: McpConfig,
+    /// What the config file says about its servers and images.
+    pub(crate) config: Config,
     /// Manifests that supply what the system's own do not contain, such as Secrets.
     with: Vec<PathBuf>,
     supplied: OnceCell<Rendered>,
@@ -66,14 +66,14 @@ impl Subject {
     /// The same, with manifests that supply what the system's own do not contain.
     #[must_use]
     pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
-        Self::configured(system, with, McpConfig::new())
+        Self::configured(system, with, Config::default())
     }
 
-    /// The same, with settings for its MCP servers.
-    pub(crate) fn configured(system: System, with: Vec<PathBuf>, mcp: McpConfig) -> Arc<Self> {
+    /// The same, with the user's config file.
+    pub(crate) fn configured(system: System, with: Vec<PathBuf>, config: Config) -> Arc<Self> {
         Arc::new(Self {
             system,
-            mcp,
+            config,
             with,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),

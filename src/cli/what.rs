@@ -245,7 +245,7 @@ impl What {
                 return Err(Problem::usage(format!("{} has no guarantee {wanted}; {hint}", names.join(" and "))));
             }
         }
-        Ok(systems.into_iter().map(|system| Subject::configured(system, self.with.clone(), config.mcp.clone())).collect())
+        Ok(systems.into_iter().map(|system| Subject::configured(system, self.with.clone(), config.clone())).collect())
     }
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<System, Problem> {

@@ -9,6 +9,7 @@ use crate::{
         },
         stage::address::NO_SENTINEL,
     },
+    target::image::Programs,
     traffic::{Answer, Client, Endpoint, Ledger, NOBODYS},
     wait::{Look, Until},
 };
@@ -219,8 +220,9 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
 async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     let (group, id) = (world.group().await?, world.stage.redis()?.role.server.id);
     let image = world.stage.redis_object()?.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
-    // A program of this machine may run in place of the image, with another version.
-    let stands_in = id.image.base() == "redis" && !world.stage.applied()?.pulled.contains(&image);
+    // A program of this machine may run in place of the image, with another version. One that the user chose is judged as it is.
+    let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
+    let stands_in = id.image.base() == "redis" && !is_chosen && !world.stage.applied()?.pulled.contains(&image);
     if let Some(tag) = id.image.tag.filter(|tag| stands_in && is_before(tag, &wanted)) {
         return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
     }

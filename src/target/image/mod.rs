@@ -104,6 +104,11 @@ impl Programs {
         images.iter().fold(Self::find(), |programs, (image, program)| programs.with(image, program))
     }
 
+    /// Whether the `images` of a config file name a program for the image.
+    pub(crate) fn is_configured(images: &BTreeMap<String, PathBuf>, image: &str) -> bool {
+        images.keys().any(|pattern| reference::fits(&ImageRef::parse(image), pattern))
+    }
+
     /// Nothing stands for anything.
     #[cfg(test)]
     pub(super) fn none() -> Self {

@@ -135,7 +135,7 @@ impl Stage {
             "minio" => ServerKind::Minio,
             _ => ServerKind::PdfGenerator,
         };
-        let config = self.case.subject.mcp.get(&kind).cloned().unwrap_or_default();
+        let config = self.case.subject.config.mcp.get(&kind).cloned().unwrap_or_default();
         let no_database = || Failure::violated_at(found.place.clone(), format!("{key} has no REDIS_DB"));
         Ok(Server {
             name: name.to_owned(),
