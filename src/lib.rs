@@ -35,6 +35,7 @@ pub mod runbook;
 pub mod servers;
 #[doc(hidden)]
 pub mod steps;
+mod survival;
 #[doc(hidden)]
 pub mod target;
 #[doc(hidden)]

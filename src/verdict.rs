@@ -4,6 +4,7 @@ mod blocked;
 mod cause;
 pub mod change;
 mod exit;
+pub mod finding;
 mod guarantee;
 pub mod history;
 mod mutation;

@@ -34,7 +34,6 @@ macro_rules! documented {
         }
     };
 }
-pub(super) use documented;
 
 documented! {
     /// How the process ends, by rising code; each has a row in `docs/exit-codes.md`.

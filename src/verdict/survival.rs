@@ -1,93 +1,11 @@
 //! What becomes of a Redis' acknowledged writes at each event, and why.
 
-use super::{ScenarioResult, Verdict, exit::documented};
+pub use crate::survival::{Event, Failover, Fate, InFlight};
+
+use super::{ScenarioResult, Verdict, finding::Finding};
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, str::FromStr};
-
-documented! {
-    /// Something that can happen to a Redis, the mildest first.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    Event, name: &'static str {
-        /// The container gets SIGKILL and restarts in its pod.
-        ContainerKilled = "container-killed",
-        /// The container gets SIGTERM and restarts in its pod.
-        ContainerTerminated = "container-terminated",
-        /// The pod is deleted, as by `kubectl delete pod`.
-        PodDeleted = "pod-deleted",
-        /// The pod is deleted by `--grace-period=0 --force`.
-        PodForceDeleted = "pod-force-deleted",
-        /// The workload is restarted, as by `kubectl rollout restart`.
-        Rollout = "rollout",
-        /// The node is cordoned and its pods are evicted, as for an upgrade.
-        NodeDrained = "node-drained",
-        /// The node stops without warning and is back before its pods are evicted.
-        NodeRebooted = "node-rebooted",
-        /// The node stops and does not return; its pods are moved as soon as they no longer tolerate that.
-        NodeLost = "node-lost",
-        /// The master of a replicated set is lost and another Redis takes over.
-        Failover = "failover",
-    }
-}
-
-impl Event {
-    /// `pod deleted`, for people.
-    #[must_use]
-    pub fn words(self) -> String {
-        self.name().replace('-', " ")
-    }
-
-    /// The commands of Docker Compose that do the same to a service; `None` for what its one host does not know.
-    #[must_use]
-    pub fn in_compose(self) -> Option<&'static str> {
-        match self {
-            Self::ContainerKilled => Some("kill, up"),
-            Self::ContainerTerminated => Some("restart, up --force-recreate"),
-            Self::PodDeleted => Some("down, up"),
-            Self::NodeRebooted => Some("host reboot"),
-            Self::PodForceDeleted | Self::Rollout | Self::NodeDrained | Self::NodeLost | Self::Failover => None,
-        }
-    }
-}
-
-impl fmt::Display for Event {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for Event {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let names = || Self::ALL.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ");
-        Self::ALL.iter().copied().find(|event| event.name() == text).ok_or_else(|| format!("events are {}", names()))
-    }
-}
-
-/// What became of the acknowledged writes, from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Fate {
-    /// Every one is there.
-    Keeps,
-    /// Redis is down until its node returns; then every one is there.
-    Waits,
-    /// Nobody knows; the reason is told.
-    NotTried,
-    /// Some or all are gone.
-    Loses,
-    /// Redis did not come up, or not again.
-    NeverStarts,
-}
-
-/// As in JSON: `never-starts`.
-impl fmt::Display for Fate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}
+use std::{collections::BTreeMap, fmt};
 
 /// Why something was lost or did not start: one sentence, and the line of the manifests that makes it so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,13 +48,41 @@ pub struct Survival {
     pub acknowledged: usize,
     /// Those of them that are gone or changed.
     pub lost: usize,
-    /// From the event until Redis served again, in milliseconds.
+    /// How long clients could not write, in milliseconds. Of several faults, the longest outage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
     /// Why writes are gone or Redis is.
     pub causes: Vec<Cause>,
     /// The fate of each pod that was tried.
     pub pods: BTreeMap<String, Fate>,
+    /// What else was measured and found.
+    #[serde(flatten)]
+    pub details: Details,
+}
+
+/// The measurements and findings of one event. Older reports have none.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Details {
+    /// The writes made during the event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_flight: Option<InFlight>,
+    /// Each time that a master was replaced, or should have been.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failovers: Vec<Failover>,
+    /// Whether the deployment ended with one writable master per shard and all replicas in sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovered: Option<bool>,
+    /// How clients connected: `Service redis`, `the Sentinels`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clients: Option<String>,
+    /// Evidence that the machine stalled, so that the times are too long.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stalled: Option<String>,
+    /// What is wrong, and why.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Finding>,
 }
 
 /// One Redis of a run with all its events; causes that several events share stand once.
@@ -169,7 +115,7 @@ pub struct Outcome<'v> {
     pub acknowledged: usize,
     /// Those of them that are gone or changed.
     pub lost: usize,
-    /// From the event until Redis served again, in milliseconds.
+    /// How long clients could not write, in milliseconds. Of several faults, the longest outage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
     /// Numbers in the list of causes.
@@ -246,6 +192,7 @@ impl Survival {
             down_ms: Some(412),
             causes: cause.map(|text| Cause { text: text.into(), place: Some(place) }).into_iter().collect(),
             pods: BTreeMap::from([("redis-0".into(), fate)]),
+            details: Details::default(),
         }
     }
 }

@@ -348,6 +348,7 @@ fn record(redis: Option<&Redis>, event: Event, fate: Fate, judged: &[Judged]) ->
         lost: 0,
         down_ms: None,
         causes: Vec::new(),
+        details: verdict::survival::Details::default(),
         pods: judged.iter().map(|judged| (judged.name().to_owned(), fate)).collect(),
     }
 }
@@ -369,7 +370,7 @@ fn end(event: Event) -> End {
         Event::ContainerTerminated => End::ContainerTerminated,
         Event::PodDeleted | Event::Rollout | Event::NodeDrained => End::PodDeleted,
         Event::PodForceDeleted => End::PodDeletedByForce,
-        Event::NodeRebooted | Event::NodeLost | Event::Failover => End::NodeLost,
+        Event::NodeRebooted | Event::NodeLost | Event::Failover | Event::MasterIsolated | Event::AllPodsDeleted => End::NodeLost,
     }
 }
 

@@ -1,0 +1,127 @@
+//! The registry of events. Each has one file that describes, injects and heals it.
+
+mod all_pods_deleted;
+mod container_killed;
+mod container_terminated;
+mod failover;
+mod master_isolated;
+mod node_drained;
+mod node_lost;
+mod node_rebooted;
+mod pod_deleted;
+mod pod_force_deleted;
+mod rollout;
+
+use serde::{Deserialize, Serialize};
+use std::{fmt, str::FromStr};
+
+macro_rules! registry {
+    ($($variant:ident => $spec:path,)+) => {
+        /// Something that can happen to a Redis, in the order of the report.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum Event {
+            $(#[doc = "See [`Event::meaning`]."] $variant,)+
+        }
+
+        impl Event {
+            /// Every event, in order.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            pub(crate) fn spec(self) -> &'static Spec {
+                match self {
+                    $(Self::$variant => &$spec,)+
+                }
+            }
+        }
+    };
+}
+
+registry! {
+    ContainerKilled => container_killed::SPEC,
+    ContainerTerminated => container_terminated::SPEC,
+    PodDeleted => pod_deleted::SPEC,
+    PodForceDeleted => pod_force_deleted::SPEC,
+    Rollout => rollout::SPEC,
+    NodeDrained => node_drained::SPEC,
+    NodeRebooted => node_rebooted::SPEC,
+    NodeLost => node_lost::SPEC,
+    Failover => failover::SPEC,
+    MasterIsolated => master_isolated::SPEC,
+    AllPodsDeleted => all_pods_deleted::SPEC,
+}
+
+/// All that the rest of the program knows about an event.
+pub(crate) struct Spec {
+    name: &'static str,
+    help: &'static str,
+    /// Its name for users of Docker Compose; `None` if it does not run by default there.
+    compose: Option<&'static str>,
+    pub(crate) needs: Needs,
+    pub(crate) destroys: Destroys,
+    /// Redis gets SIGTERM and its grace period.
+    pub(crate) graceful: bool,
+    /// It stops or cordons nodes, so it needs the cluster for itself.
+    pub(crate) disruptive: bool,
+}
+
+/// The deployments that an event can happen to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    Any,
+    SeveralPods,
+    Replicas,
+}
+
+/// What an event takes away. Each includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Destroys {
+    Nothing,
+    /// The process and the container's own files.
+    Container,
+    /// Volumes in the node's memory.
+    Memory,
+    /// The pod and its emptyDirs.
+    Pod,
+}
+
+impl Event {
+    /// `pod-deleted`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.spec().name
+    }
+
+    /// What happens, in one sentence.
+    #[must_use]
+    pub fn meaning(self) -> &'static str {
+        self.spec().help
+    }
+
+    /// `pod deleted`.
+    #[must_use]
+    pub fn words(self) -> String {
+        self.name().replace('-', " ")
+    }
+
+    /// The Docker Compose commands that do the same to a service, if there are any.
+    #[must_use]
+    pub fn in_compose(self) -> Option<&'static str> {
+        self.spec().compose
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Event {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let names = || Self::ALL.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ");
+        Self::ALL.iter().copied().find(|event| event.name() == text).ok_or_else(|| format!("events are {}", names()))
+    }
+}

@@ -1,0 +1,184 @@
+//! Everything that one run recorded. It is plain data, so a saved observation can be checked again without a cluster.
+
+use super::{
+    Event,
+    persistence::Persistence,
+    view::{Problem, Topology, View},
+};
+use crate::manifest::Place;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The record of one event. Times are milliseconds since the run began.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Observation {
+    /// `None` if no event was injected.
+    pub(crate) event: Option<Event>,
+    /// Why the event could not happen to this deployment.
+    pub(crate) skipped: Option<String>,
+    /// The workload under test: `StatefulSet shop/redis`.
+    pub(crate) workload: String,
+    pub(crate) topology: Topology,
+    /// Nothing in the manifests forms the Redis Cluster, so the run did.
+    pub(crate) formed_cluster: bool,
+    /// How clients connect: `Service redis`, `the Sentinels`.
+    pub(crate) route: String,
+    /// The deployment before the event.
+    pub(crate) before: Settling,
+    /// The deployment at the end.
+    pub(crate) after: Option<Settling>,
+    /// Every change of roles since the event began.
+    pub(crate) views: Vec<View>,
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) shards: Vec<Shard>,
+    pub(crate) services: Vec<ServiceSample>,
+    /// The end of each log, oldest container first. Includes deleted pods.
+    pub(crate) logs: Vec<Log>,
+    /// Kubernetes events of type `Warning`, and `Killing` events.
+    pub(crate) warnings: Vec<Warning>,
+    pub(crate) crashes: Vec<Crash>,
+    /// Why the rollout did not finish.
+    pub(crate) stuck_rollout: Option<String>,
+    /// Evidence that the machine stalled after the event began.
+    pub(crate) stall: Option<String>,
+}
+
+/// The end of a wait for a healthy deployment.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Settling {
+    pub(crate) view: View,
+    /// Empty if it settled. Problems from before the event are not repeated after it.
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) waited_ms: u64,
+}
+
+/// One fault. `failover` has up to three, other events one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Fault {
+    pub(crate) at_ms: u64,
+    /// `redis-0 is frozen`.
+    pub(crate) what: String,
+    /// The Redis and Sentinel pods that it hit.
+    pub(crate) pods: Vec<String>,
+    /// The master of the first shard when it began.
+    pub(crate) master: String,
+    /// The end of the wait for another master, if the old one was kept away.
+    pub(crate) election: Option<Election>,
+    /// Redis was down until the run gave the node or the pod back.
+    pub(crate) waits: bool,
+    /// SIGTERM did not stop Redis within the grace period.
+    pub(crate) outlived_grace: bool,
+}
+
+/// What happened while a master was away.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Election {
+    pub(crate) promoted: Option<String>,
+    /// The deployment at the end of the wait, with the old master still away.
+    pub(crate) view: View,
+}
+
+/// One master's data.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Shard {
+    /// The master's pod before the event.
+    pub(crate) pod: String,
+    pub(crate) persistence: Persistence,
+    /// `CONFIG GET *` before the event, without credentials. Empty if `CONFIG` is not available.
+    pub(crate) config: BTreeMap<String, String>,
+    /// `config_file` of `INFO`: empty if Redis read no file, `None` if `INFO` is not available.
+    pub(crate) config_file: Option<String>,
+    /// The files below the data directory, as relative paths. `None` if the container cannot list them.
+    pub(crate) files_before: Option<Vec<String>>,
+    pub(crate) files_after: Option<Vec<String>>,
+    /// Writes acknowledged before the event.
+    pub(crate) acknowledged: usize,
+    /// `None` if no master could be read after the event.
+    pub(crate) read_back: Option<ReadBack>,
+    /// The writes of the client that kept writing, in order.
+    pub(crate) writes: Vec<Writes>,
+}
+
+/// What is left of the writes made before the event.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReadBack {
+    /// The master that was read.
+    pub(crate) pod: String,
+    /// Writes that are missing or changed.
+    pub(crate) lost: usize,
+    /// The counts and the first difference, in one sentence.
+    pub(crate) summary: String,
+}
+
+/// Consecutive writes with the same outcome and no pause between them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Writes {
+    pub(crate) from_ms: u64,
+    pub(crate) until_ms: u64,
+    pub(crate) count: usize,
+    pub(crate) outcome: WriteOutcome,
+    /// The `run_id` of the Redis that answered.
+    pub(crate) server: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum WriteOutcome {
+    Acknowledged,
+    /// Acknowledged, and missing at the end.
+    Lost,
+    /// Refused or not answered, with the last error.
+    Failed(String),
+}
+
+/// Writes over new connections to a Service of a replicated Redis, while the deployment was healthy.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ServiceSample {
+    /// The Service's name.
+    pub(crate) service: String,
+    /// The workload that has no other address to write to: `Deployment shop/worker`.
+    pub(crate) application: Option<String>,
+    pub(crate) after_fault: bool,
+    pub(crate) connections: usize,
+    /// The connections that got `READONLY`.
+    pub(crate) read_only: usize,
+}
+
+/// The end of the log of one run of a Redis or Sentinel container.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Log {
+    pub(crate) pod: String,
+    pub(crate) container: String,
+    /// This run of the container began before the event.
+    pub(crate) before_event: bool,
+    /// As printed, with Redis' time stamps.
+    pub(crate) lines: Vec<String>,
+}
+
+/// A Kubernetes event.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    /// The name of the pod, claim or workload.
+    pub(crate) object: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+}
+
+/// A container that cannot start, with the line that its log points to.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Crash {
+    pub(crate) pod: String,
+    /// The Redis or Sentinel container that is affected.
+    pub(crate) container: String,
+    /// `Sentinel does not start: …`, with the end of the log.
+    pub(crate) text: String,
+    pub(crate) place: Option<Place>,
+}

@@ -1,0 +1,87 @@
+//! How a running Redis stores its data, and which events the manifests thereby promise that it survives.
+
+use super::{Event, events::Destroys};
+use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// What holds the data directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Storage {
+    Claim,
+    /// No volume, although a writable claim is mounted elsewhere in the container.
+    BesideClaim,
+    EmptyDir,
+    /// An emptyDir with `medium: Memory`.
+    Memory,
+    HostPath,
+    OtherVolume,
+    /// No volume.
+    #[default]
+    Container,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Persistence {
+    pub(crate) directory: String,
+    pub(crate) storage: Storage,
+    /// The name of the pod's volume that holds the directory.
+    pub(crate) volume: Option<String>,
+    pub(crate) append_only: bool,
+    /// Redis saves a snapshot at a graceful shutdown.
+    pub(crate) snapshots: bool,
+}
+
+impl Persistence {
+    /// Reads it from a pod and from the settings of the Redis in `container`.
+    pub(super) fn of(pod: &PodSpec, container: &str, setting: impl Fn(&str) -> String) -> Self {
+        let directory = setting("dir");
+        let containers = pod.containers.iter().filter(|candidate| candidate.name == container);
+        let mounts: Vec<&VolumeMount> = containers.flat_map(|container| container.volume_mounts.iter().flatten()).collect();
+        let storage_of =
+            |mount: &VolumeMount| pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).map_or(Storage::OtherVolume, storage);
+        let above = mounts.iter().filter(|mount| Path::new(&directory).starts_with(&mount.mount_path));
+        let innermost = above.max_by_key(|mount| Path::new(&mount.mount_path).components().count());
+        let storage = match innermost {
+            Some(mount) => storage_of(mount),
+            None if mounts.iter().any(|mount| storage_of(mount) == Storage::Claim && mount.read_only != Some(true)) => Storage::BesideClaim,
+            None => Storage::Container,
+        };
+        let on_sigterm = |flag: &str| setting("shutdown-on-sigterm").split_whitespace().any(|word| word == flag);
+        Self {
+            volume: innermost.map(|mount| mount.name.clone()),
+            directory,
+            storage,
+            append_only: setting("appendonly") == "yes",
+            snapshots: on_sigterm("save") || !setting("save").is_empty() && !on_sigterm("nosave"),
+        }
+    }
+
+    /// Why the data should survive the event; `None` if the manifests make no such promise.
+    pub(crate) fn promise(&self, event: Event) -> Option<String> {
+        let storage = match self.storage {
+            Storage::Claim | Storage::BesideClaim => "a claim is mounted",
+            Storage::Container => return None,
+            _ if event.spec().destroys == Destroys::Container => "a volume of the pod holds the data",
+            _ => return None,
+        };
+        let file = match (self.append_only, self.snapshots) {
+            (true, _) => "the append-only file is on",
+            (false, true) if event.spec().graceful => "a snapshot is saved at an orderly end",
+            (false, _) => return None,
+        };
+        Some(format!("{storage} and {file}"))
+    }
+}
+
+fn storage(volume: &Volume) -> Storage {
+    match &volume.empty_dir {
+        Some(empty) if empty.medium.as_deref() == Some("Memory") => Storage::Memory,
+        Some(_) => Storage::EmptyDir,
+        None if volume.persistent_volume_claim.is_some() => Storage::Claim,
+        None if volume.host_path.is_some() => Storage::HostPath,
+        None => Storage::OtherVolume,
+    }
+}

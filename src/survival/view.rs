@@ -1,0 +1,271 @@
+//! The Redis and Sentinel containers of a deployment at one moment, each with what it reports.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// How the Redis of a deployment relate to each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Topology {
+    #[default]
+    Standalone,
+    /// Several masters that do not know each other.
+    Independent,
+    /// Replicas, and nothing that promotes one.
+    Replicated,
+    Sentinel,
+    Cluster,
+}
+
+/// One poll of all members.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct View {
+    /// When the poll began.
+    pub(crate) at_ms: u64,
+    pub(crate) members: Vec<Member>,
+}
+
+/// A Redis or Sentinel container of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Member {
+    /// `StatefulSet shop/redis`.
+    pub(crate) workload: String,
+    pub(crate) pod: String,
+    pub(crate) uid: String,
+    pub(crate) container: String,
+    pub(crate) is_sentinel: bool,
+    pub(crate) node: String,
+    pub(crate) ip: String,
+    /// The pod is ready, or would be without its blocked sidecar.
+    pub(crate) ready: bool,
+    /// Another container of the pod that cannot start.
+    pub(crate) blocked_sidecar: Option<String>,
+    pub(crate) terminating: bool,
+    /// Restarts of the container and of the pod's init containers.
+    pub(crate) restarts: u64,
+    /// Reason and exit code of the container's last run: `OOMKilled`, 137.
+    pub(crate) last_exit: Option<(String, i32)>,
+    pub(crate) run_id: Option<String>,
+    pub(crate) state: State,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum State {
+    /// It is starting, loading, frozen or unreachable.
+    Silent(String),
+    /// The scheduler's message.
+    Unschedulable(String),
+    /// It crash-loops. It may still start once another pod is up.
+    Crashing(String),
+    /// The kubelet cannot run it.
+    Broken(String),
+    /// It is in protected mode and refuses other hosts.
+    Protected,
+    Redis(Redis),
+    Sentinel(Sentinel),
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self::Silent(String::new())
+    }
+}
+
+/// What a running Redis reports.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Redis {
+    /// The host of its master; `None` for a master.
+    pub(crate) follows: Option<String>,
+    pub(crate) link_up: bool,
+    /// Seconds since a replica last heard from its master.
+    pub(crate) idle_s: u64,
+    /// `replica-priority` is 0.
+    pub(crate) never_promoted: bool,
+    /// A master and the replicas that are in sync with it share this id.
+    pub(crate) replication_id: String,
+    pub(crate) offset: u64,
+    /// Keys in database 0.
+    pub(crate) keys: u64,
+    /// A master's answer to a write, if it is an error: `NOREPLICAS …`, `MISCONF …`, `CLUSTERDOWN …`.
+    pub(crate) refuses: Option<String>,
+    /// `CLUSTER NODES`; empty outside cluster mode.
+    pub(crate) cluster: Vec<ClusterNode>,
+}
+
+/// A line of `CLUSTER NODES`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ClusterNode {
+    pub(crate) id: String,
+    pub(crate) ip: String,
+    /// `myself,master`, `master,fail?`.
+    pub(crate) flags: String,
+    /// Ranges that include both ends.
+    pub(crate) slots: Vec<(u16, u16)>,
+}
+
+/// What a running Sentinel reports.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Sentinel {
+    pub(crate) tilt: bool,
+    pub(crate) monitors: Vec<Monitor>,
+}
+
+/// An entry of `SENTINEL MASTERS`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Monitor {
+    pub(crate) name: String,
+    pub(crate) host: String,
+    pub(crate) run_id: String,
+    /// `master`, or `s_down,o_down,master`.
+    pub(crate) flags: String,
+    pub(crate) quorum: u64,
+    pub(crate) epoch: u64,
+    pub(crate) down_after_ms: u64,
+    pub(crate) failover_timeout_ms: u64,
+    /// The other Sentinels that it counts, dead ones included.
+    pub(crate) other_sentinels: u64,
+    /// The `run_id` of each other Sentinel that it reaches.
+    pub(crate) reachable_sentinels: Vec<String>,
+    /// The `run_id` of each replica that it reaches.
+    pub(crate) reachable_replicas: Vec<String>,
+}
+
+/// A reason why a deployment is not healthy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    pub(crate) kind: ProblemKind,
+    /// The member that has it. Each of the three is empty where it does not apply.
+    pub(crate) workload: String,
+    pub(crate) pod: String,
+    pub(crate) container: String,
+    /// What was seen: `redis-1 is not in sync with its master redis-0.peers`.
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum ProblemKind {
+    /// A container crash-loops or cannot run. `Observation::crashes` has the details.
+    Crash,
+    Protected,
+    Unschedulable,
+    /// A workload has fewer pods than it asks for.
+    MissingPod,
+    /// A container does not answer or is not ready.
+    NotReady,
+    NoMaster,
+    SeveralMasters,
+    /// A master answers writes with an error.
+    RefusesWrites,
+    /// A cluster node cannot reach another one, or does not know it.
+    ClusterSplit,
+    ReplicaNotSynced,
+    /// A Sentinel names no master, a wrong one, or one that it cannot reach.
+    SentinelWithoutMaster,
+    /// A Sentinel does not reach all replicas or all other Sentinels.
+    SentinelWithoutPeers,
+    SentinelTilt,
+    /// Redis is healthy, but clients cannot write by `Observation::route`.
+    ClientsFail,
+}
+
+impl View {
+    /// Each Redis that answers.
+    pub(crate) fn redis(&self) -> impl Iterator<Item = (&Member, &Redis)> {
+        self.members.iter().filter_map(|member| Some((member, member.redis()?)))
+    }
+
+    /// Each Redis that calls itself master. A cluster node counts only with slots.
+    pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &Redis)> {
+        self.redis().filter(|(_, redis)| redis.follows.is_none() && redis.myself().is_none_or(|node| !node.slots.is_empty()))
+    }
+
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&Member, &Redis)> {
+        self.redis().filter(|(_, redis)| redis.follows.is_some())
+    }
+
+    /// Each Sentinel that answers.
+    pub(crate) fn sentinels(&self) -> impl Iterator<Item = (&Member, &Sentinel)> {
+        self.members.iter().filter_map(|member| match &member.state {
+            State::Sentinel(sentinel) => Some((member, sentinel)),
+            _ => None,
+        })
+    }
+
+    /// What each Sentinel reports about each master.
+    pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &Monitor)> {
+        self.sentinels().flat_map(|(member, sentinel)| sentinel.monitors.iter().map(move |monitor| (member, monitor)))
+    }
+}
+
+impl Member {
+    pub(crate) fn redis(&self) -> Option<&Redis> {
+        if let State::Redis(redis) = &self.state { Some(redis) } else { None }
+    }
+
+    pub(crate) fn answers(&self) -> bool {
+        matches!(self.state, State::Redis(_) | State::Sentinel(_))
+    }
+
+    /// Whether the host is this pod's address or DNS name.
+    pub(crate) fn is_at(&self, host: &str) -> bool {
+        !host.is_empty() && (host == self.ip || host.split('.').next() == Some(&self.pod))
+    }
+}
+
+impl Redis {
+    /// Its own line of `CLUSTER NODES`.
+    pub(crate) fn myself(&self) -> Option<&ClusterNode> {
+        self.cluster.iter().find(|node| node.flags.contains("myself"))
+    }
+
+    pub(crate) fn owns(&self, slot: u16) -> bool {
+        self.myself().is_some_and(|node| node.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot)))
+    }
+}
+
+impl Monitor {
+    /// Whether this is the Redis that the Sentinel takes for the master.
+    pub(crate) fn names(&self, member: &Member) -> bool {
+        !member.is_sentinel && (member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id))
+    }
+
+    /// The votes that this Sentinel needs to lead a failover.
+    pub(crate) fn votes_needed(&self) -> u64 {
+        self.quorum.max(self.other_sentinels.div_ceil(2) + 1)
+    }
+}
+
+/// `redis-1 follows redis-0.peers`.
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{} ", if self.is_sentinel { "the Sentinel of " } else { "" }, self.pod)?;
+        match &self.state {
+            State::Silent(why) => write!(f, "does not answer ({why})"),
+            State::Unschedulable(why) => write!(f, "has no node to run on: {why}"),
+            State::Crashing(why) | State::Broken(why) => write!(f, "does not start: {why}"),
+            State::Protected => f.write_str("is in protected mode"),
+            State::Redis(Redis { follows: Some(host), link_up: true, .. }) => write!(f, "follows {host}"),
+            State::Redis(Redis { follows: Some(host), .. }) => write!(f, "does not reach its master {host}"),
+            State::Redis(Redis { refuses: Some(error), .. }) => write!(f, "is master and refuses writes: {error}"),
+            State::Redis(_) => f.write_str("is master"),
+            State::Sentinel(sentinel) if sentinel.monitors.is_empty() => f.write_str("monitors no master"),
+            State::Sentinel(sentinel) => {
+                let named: Vec<String> = sentinel.monitors.iter().map(|monitor| format!("{} ({})", monitor.host, monitor.flags)).collect();
+                write!(f, "names {}", named.join(", "))
+            }
+        }
+    }
+}
+
+impl fmt::Display for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.members.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+    }
+}

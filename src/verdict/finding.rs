@@ -1,0 +1,57 @@
+//! A finding: one cause, with its evidence, the line to edit and the fix.
+
+pub use crate::survival::Severity;
+
+use crate::{manifest::Place, survival::Event};
+use serde::{Deserialize, Serialize};
+
+/// One cause, reported once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The rule's id, stable across releases: `sentinel-quorum-unreachable`.
+    pub id: String,
+    /// How much it matters.
+    pub severity: Severity,
+    /// Whether a run proved it.
+    pub basis: Basis,
+    /// What happened and why.
+    pub text: String,
+    /// The line to edit; `None` if no line is responsible.
+    #[serde(flatten)]
+    pub place: Option<Place>,
+    /// What it is about, without anything that changes between runs: `StatefulSet shop/redis`. With the id, it identifies the finding.
+    #[serde(default)]
+    pub subject: String,
+    /// The events that showed it; empty if it does not depend on one.
+    #[serde(default)]
+    pub events: Vec<Event>,
+    /// Log lines, replies and roles that prove it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evidence: Vec<String>,
+    /// What to change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fix: Option<Fix>,
+}
+
+/// Where a finding comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Basis {
+    /// The manifests suggest it.
+    Predicted,
+    /// A log line, an exit status, a role or a missing file proves it.
+    Observed,
+}
+
+/// The change that removes a finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Fix {
+    /// `Set the quorum to 2.`
+    pub text: String,
+    /// A run with the change showed that it helps.
+    pub verified: bool,
+    /// The change can be rolled out without losing the data that Redis has.
+    pub safe_for_existing_data: bool,
+}
