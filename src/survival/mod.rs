@@ -1,10 +1,41 @@
 //! The survival engine: finds a deployment's topology, injects an event while clients write, records what happens, and checks the record.
 
+pub(crate) mod check;
+pub(crate) mod deployment;
 pub(crate) mod events;
 pub(crate) mod observation;
 pub(crate) mod persistence;
 pub(crate) mod result;
+pub(crate) mod run;
+pub(crate) mod topology;
 pub(crate) mod view;
 
+mod deadline;
+mod replies;
+
+use crate::{fault::FaultError, target::TargetError, traffic::TrafficError, wait::TimedOut};
 pub use events::Event;
 pub use result::{Failover, Fate, InFlight, Severity};
+
+/// Why a run has no observation.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Traffic(#[from] TrafficError),
+    #[error(transparent)]
+    Fault(#[from] FaultError),
+    #[error(transparent)]
+    TimedOut(#[from] TimedOut),
+    #[error("the cluster returned an invalid object: {0}")]
+    Object(#[from] serde_json::Error),
+    /// The deployment cannot be tested; the text has the remedy.
+    #[error("{0}")]
+    Untested(String),
+    /// The run itself failed.
+    #[error("{0}")]
+    Undecided(String),
+}
+
+type Result<T = ()> = std::result::Result<T, Error>;

@@ -22,6 +22,8 @@ pub(crate) struct Observation {
     pub(crate) topology: Topology,
     /// Nothing in the manifests forms the Redis Cluster, so the run did.
     pub(crate) formed_cluster: bool,
+    /// The name and log of a Job that should have formed it.
+    pub(crate) failed_job: Option<(String, Log)>,
     /// How clients connect: `Service redis`, `the Sentinels`.
     pub(crate) route: String,
     /// The deployment before the event.
@@ -116,7 +118,7 @@ pub(crate) struct ReadBack {
     pub(crate) summary: String,
 }
 
-/// Consecutive writes with the same outcome and no pause between them.
+/// Consecutive writes with the same outcome from the same Redis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Writes {
     pub(crate) from_ms: u64,

@@ -130,7 +130,9 @@ pub(crate) struct Monitor {
     pub(crate) failover_timeout_ms: u64,
     /// The other Sentinels that it counts, dead ones included.
     pub(crate) other_sentinels: u64,
-    /// The `run_id` of each other Sentinel that it reaches.
+    /// The replicas that it counts, dead ones included.
+    pub(crate) replicas: u64,
+    /// The id of each other Sentinel that it reaches.
     pub(crate) reachable_sentinels: Vec<String>,
     /// The `run_id` of each replica that it reaches.
     pub(crate) reachable_replicas: Vec<String>,

@@ -1,6 +1,8 @@
 //! The event `all-pods-deleted`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::fault::Deletion;
 
 pub(super) const SPEC: Spec = Spec {
     name: "all-pods-deleted",
@@ -10,4 +12,11 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: false,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    let members = run.view().members;
+    run.begin_fault(&members, "is deleted");
+    run.delete(&members, Deletion::InOrder).await
+}

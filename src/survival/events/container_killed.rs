@@ -1,6 +1,7 @@
 //! The event `container-killed`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
 
 pub(super) const SPEC: Spec = Spec {
     name: "container-killed",
@@ -10,4 +11,11 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Container,
     graceful: false,
     disruptive: false,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    let victims = run.victims();
+    run.begin_fault(&victims, "is killed");
+    run.kill(&victims).await
+}

@@ -1,6 +1,8 @@
 //! The event `container-terminated`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::fault;
 
 pub(super) const SPEC: Spec = Spec {
     name: "container-terminated",
@@ -10,4 +12,16 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Container,
     graceful: true,
     disruptive: false,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    let victims = run.victims();
+    run.begin_fault(&victims, "is terminated");
+    for victim in &victims {
+        let (pod, container) = (run.deployment.pod(victim), run.deployment.container(victim));
+        let outlived = run.during(fault::terminate_container(run.target(), &container, fault::grace_period(&pod.json))).await?;
+        run.update_fault(|fault| fault.outlived_grace |= outlived);
+    }
+    Ok(())
+}

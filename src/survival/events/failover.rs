@@ -1,6 +1,13 @@
 //! The event `failover`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::fault::{self, Deletion};
+use crate::target::{Capability, TargetError};
+use crate::survival::view::Member;
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::Node;
+use serde::Deserialize as _;
 
 pub(super) const SPEC: Spec = Spec {
     name: "failover",
@@ -10,4 +17,71 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Pod,
     graceful: false,
     disruptive: true,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    // The second crash shows what the first one left behind, such as dead Sentinels that still count.
+    for _ in 0..2 {
+        if !crash_master(run).await? || !run.recover(0).await? {
+            return Ok(());
+        }
+    }
+    let master = run.master();
+    let container = run.deployment.container(&master);
+    run.begin_fault(std::slice::from_ref(&master), "is frozen");
+    fault::freeze(run.target(), &container).await?;
+    if run.await_election(&master).await? {
+        run.await_clients().await?;
+    }
+    // A liveness probe may have replaced the frozen process.
+    match run.target().is_frozen(&container).await {
+        Ok(true) => Ok(run.target().thaw(&container).await?),
+        Ok(false) | Err(TargetError::Missing(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Stops the master's pod and lets it be replaced only after the election. Returns whether a replica took over.
+async fn crash_master(run: &Run) -> Result<bool> {
+    let (master, target) = (run.master(), run.target());
+    let pod: Vec<Member> = run.view().members.into_iter().filter(|member| member.uid == master.uid).collect();
+    let workload = &run.deployment.server(&master)?.role.id.workload;
+    let restarts_in_place = workload.kind == "Pod" || run.plan.set.get(workload).is_some_and(crate::manifest::Object::is_of_compose);
+    let nodes = if restarts_in_place || workload.kind == "DaemonSet" { Vec::new() } else { nodes_to_cordon(run).await? };
+    try_join_all(nodes.iter().map(|node| fault::cordon_node(target, node))).await?;
+    run.begin_fault(&pod, "crashes");
+    // Frozen servers cannot hand over in a preStop hook or at SIGTERM, just as crashed ones cannot.
+    let containers: Vec<_> = pod.iter().map(|member| run.deployment.container(member)).collect();
+    try_join_all(containers.iter().map(|container| fault::freeze(target, container))).await?;
+    if !nodes.is_empty() {
+        run.delete(&pod, Deletion::ByForce).await?;
+    }
+    let promoted = run.await_election(&master).await?;
+    if promoted {
+        run.await_clients().await?;
+    } else if run.update_fault(|fault| fault.election.is_none()) {
+        run.skip(format!("{} restarted before its timeout, and this target cannot keep it away", master.pod))?;
+    }
+    if restarts_in_place {
+        run.kill(&pod).await?;
+    } else if nodes.is_empty() {
+        run.delete(&pod, Deletion::ByForce).await?;
+    }
+    try_join_all(nodes.iter().map(|node| fault::uncordon_node(target, node))).await?;
+    Ok(promoted)
+}
+
+/// The nodes that could take the replacement; none if this target may not touch its nodes.
+async fn nodes_to_cordon(run: &Run) -> Result<Vec<String>> {
+    match run.target().capability(Capability::NodeFaults).await {
+        Err(TargetError::Unsupported(_)) => return Ok(Vec::new()),
+        allowed => allowed?,
+    }
+    let mut names = Vec::new();
+    for node in run.target().list("Node", None).await? {
+        let Node { metadata, spec, .. } = Node::deserialize(node)?;
+        names.extend(metadata.name.filter(|_| spec.and_then(|spec| spec.unschedulable) != Some(true)));
+    }
+    Ok(names)
+}

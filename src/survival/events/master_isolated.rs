@@ -1,6 +1,11 @@
 //! The event `master-isolated`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::target::{Capability, Link, Loss};
+use crate::survival::{Error, view::View};
+use crate::wait::Poll;
+use std::collections::BTreeSet;
 
 pub(super) const SPEC: Spec = Spec {
     name: "master-isolated",
@@ -10,4 +15,35 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Nothing,
     graceful: false,
     disruptive: false,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    run.target().capability(Capability::Partition).await?;
+    let (master, before) = (run.master(), run.view());
+    let peers: BTreeSet<_> = before.members.iter().filter(|member| member.uid != master.uid).map(|member| run.deployment.key(member)).collect();
+    let links: Vec<Link> = peers.iter().flat_map(|peer| Link::both(&run.deployment.key(&master), peer)).collect();
+    if links.is_empty() {
+        return run.skip(format!("all servers run in the pod {}", master.pod));
+    }
+    run.begin_fault(std::slice::from_ref(&master), "is isolated");
+    run.during(run.target().cut(&links, Loss::Every)).await?;
+    // A client keeps writing, so a replica that hears nothing for two seconds is cut off.
+    let is_noticed = |view: &View| {
+        let mut replicas = view.redis().filter(|(member, _)| before.replicas_of(&master).any(|(replica, _)| replica.uid == member.uid));
+        replicas.any(|(_, redis)| !redis.link_up || redis.idle_s >= 2)
+            || view.monitors().any(|(_, monitor)| monitor.flags != "master")
+            || view.redis().flat_map(|(_, redis)| &redis.cluster).any(|node| node.flags.contains("fail"))
+    };
+    let until = run.deployment.now_ms() + run.timeouts.election(&before) + run.timeouts.replication;
+    run.watch(async |view| match (is_noticed(view), view.at_ms < until) {
+        (true, _) => Ok(Poll::Ready(())),
+        (false, true) => Ok(run.awaiting(format!("the peers of {} to lose it", master.pod), until)),
+        (false, false) => Err(Error::Undecided(format!("nothing shows that {} is cut off: {view}", master.pod))),
+    })
+    .await?;
+    if run.timeouts.detection > 0 {
+        run.await_election(&master).await?;
+    }
+    run.during(run.target().heal(&links)).await
+}

@@ -12,6 +12,8 @@ mod pod_deleted;
 mod pod_force_deleted;
 mod rollout;
 
+use super::run::Run;
+use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
@@ -63,6 +65,8 @@ pub(crate) struct Spec {
     pub(crate) graceful: bool,
     /// It stops or cordons nodes, so it needs the cluster for itself.
     pub(crate) disruptive: bool,
+    /// Injects the fault, with proof that it happened, and heals what does not heal by itself.
+    pub(super) inject: for<'r> fn(&'r Run) -> LocalBoxFuture<'r, super::Result>,
 }
 
 /// The deployments that an event can happen to.

@@ -1,6 +1,10 @@
 //! The event `node-drained`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::fault::{self, FaultError};
+use crate::survival::Error;
+use std::time::Duration;
 
 pub(super) const SPEC: Spec = Spec {
     name: "node-drained",
@@ -10,4 +14,18 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: true,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    // A disruption budget lets the next pod go once another one is ready. A single pod has no other to wait for.
+    let limit = if run.view().members.len() == 1 { Duration::from_secs(10) } else { fault::DRAIN };
+    let node = run.begin_node_fault("is drained").await?;
+    match run.during(fault::drain_node(run.target(), &node, limit)).await {
+        Err(Error::Fault(FaultError::Kept(reason))) => run.skip(format!("its node cannot be drained: {reason}"))?,
+        Err(error) => return Err(error),
+        Ok(()) if run.plan.redis.server.id.workload.kind == "DaemonSet" => run.skip("a drain leaves the pods of a DaemonSet running".into())?,
+        Ok(()) => run.await_rescheduling().await?,
+    }
+    Ok(fault::uncordon_node(run.target(), &node).await?)
+}

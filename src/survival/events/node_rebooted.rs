@@ -1,6 +1,8 @@
 //! The event `node-rebooted`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::fault::{self, NODE_MONITOR};
 
 pub(super) const SPEC: Spec = Spec {
     name: "node-rebooted",
@@ -10,4 +12,11 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Memory,
     graceful: false,
     disruptive: true,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    let node = run.begin_node_fault("is rebooted").await?;
+    run.during(fault::lose_node(run.target(), &node, NODE_MONITOR)).await?;
+    run.during(fault::return_node(run.target(), &node, NODE_MONITOR)).await
+}

@@ -1,6 +1,8 @@
 //! The event `pod-force-deleted`.
 
 use super::{Destroys, Needs, Spec};
+use crate::survival::{Result, run::Run};
+use crate::fault::Deletion;
 
 pub(super) const SPEC: Spec = Spec {
     name: "pod-force-deleted",
@@ -10,4 +12,11 @@ pub(super) const SPEC: Spec = Spec {
     destroys: Destroys::Pod,
     graceful: false,
     disruptive: false,
+    inject: |run| Box::pin(inject(run)),
 };
+
+async fn inject(run: &Run) -> Result {
+    let victims = run.victims();
+    run.begin_fault(&victims, "is deleted by force");
+    run.delete(&victims, Deletion::ByForce).await
+}

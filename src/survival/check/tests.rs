@@ -1,0 +1,95 @@
+//! Properties of the checker over generated observations.
+
+use super::*;
+use crate::survival::{
+    observation::{ReadBack, Settling, Shard, WriteOutcome, Writes},
+    persistence::{Persistence, Storage},
+    view::Member,
+};
+use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+
+/// A single Redis with a claim and an append-only file. After a fault at 1 s, its writes have these outcomes for so many milliseconds.
+fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> Observation {
+    let (mut at_ms, healthy) = (0, [(WriteOutcome::Acknowledged, 1000)]);
+    let writes = healthy.iter().chain(stretches).chain(&healthy).map(|(outcome, ms)| {
+        at_ms += ms;
+        Writes { from_ms: at_ms - ms, until_ms: at_ms, count: 1, outcome: outcome.clone(), server: None }
+    });
+    let shard = Shard {
+        persistence: Persistence { storage: Storage::Claim, append_only: true, ..Persistence::default() },
+        acknowledged: 300,
+        read_back: Some(ReadBack::default()),
+        writes: writes.collect(),
+        ..Shard::default()
+    };
+    let faults = vec![Fault { at_ms: 1000, ..Fault::default() }];
+    Observation { event: Some(event), after: Some(Settling::default()), faults, shards: vec![shard], ..Observation::default() }
+}
+
+fn stretches() -> impl Strategy<Value = Vec<(WriteOutcome, u64)>> {
+    let outcomes = vec![WriteOutcome::Acknowledged, WriteOutcome::Lost, WriteOutcome::Failed("refused".into())];
+    prop::collection::vec((select(outcomes), 1..5000u64), 0..8)
+}
+
+fn is_green(observation: &Observation) -> bool {
+    let checked = check(observation);
+    checked.fate <= Fate::Waits && checked.undecided.is_none() && checked.symptoms.iter().all(|symptom| symptom.severity == Severity::Warning)
+}
+
+fn problem(kind: ProblemKind) -> Problem {
+    Problem::of(kind, &Member::default(), String::new())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn the_outage_is_the_time_of_failed_writes_and_every_lost_write_is_counted(event in select(Event::ALL), stretches in stretches()) {
+        let checked = check(&observed(event, &stretches));
+        let failed = stretches.iter().filter(|(outcome, _)| matches!(outcome, WriteOutcome::Failed(_)));
+        prop_assert_eq!(checked.down_ms, Some(failed.map(|(_, ms)| ms).sum()));
+        let lost = stretches.iter().filter(|(outcome, _)| *outcome == WriteOutcome::Lost).count();
+        prop_assert_eq!(checked.in_flight.map(|in_flight| in_flight.lost), Some(lost));
+        prop_assert_eq!((checked.fate, checked.lost), (Fate::Keeps, 0));
+    }
+
+    #[test]
+    fn everysec_allows_two_seconds_at_a_kill_and_always_none(stretches in stretches(), always: bool) {
+        let mut observation = observed(Event::ContainerKilled, &stretches);
+        observation.shards[0].config.insert("appendfsync".into(), if always { "always" } else { "everysec" }.into());
+        let is_allowed = stretches.iter().all(|(outcome, ms)| *outcome != WriteOutcome::Lost || !always && *ms <= 2000);
+        prop_assert_eq!(is_green(&observation), is_allowed);
+    }
+
+    #[test]
+    fn green_needs_a_fault_writes_a_recovery_and_a_read_back(event in select(Event::ALL), flaw in 0..8, stalled: bool) {
+        let mut observation = observed(event, &[]);
+        observation.stall = stalled.then(String::new);
+        prop_assert!(is_green(&observation));
+        match flaw {
+            0 => observation.faults.clear(),
+            1 => observation.after = None,
+            2 => observation.skipped = Some(String::new()),
+            3 => observation.shards[0].acknowledged = 0,
+            4 => observation.shards[0].read_back = None,
+            5 => observation.shards[0].read_back = Some(ReadBack { lost: 1, ..ReadBack::default() }),
+            6 => observation.before.problems.push(problem(ProblemKind::Crash)),
+            _ => observation.after = Some(Settling { problems: vec![problem(ProblemKind::SeveralMasters)], ..Settling::default() }),
+        }
+        prop_assert!(!is_green(&observation));
+    }
+
+    #[test]
+    fn a_stall_voids_a_timeout_but_not_a_crash(event in select(Event::ALL), crashed: bool) {
+        let problems = vec![problem(if crashed { ProblemKind::Crash } else { ProblemKind::NoMaster })];
+        let after = Some(Settling { problems, ..Settling::default() });
+        let observation = Observation { after, stall: Some("TILT".into()), ..observed(event, &[]) };
+        prop_assert_eq!(check(&observation).undecided.is_none(), crashed);
+    }
+
+    #[test]
+    fn a_saved_observation_gives_the_same_result(event in select(Event::ALL), stretches in stretches()) {
+        let observation = observed(event, &stretches);
+        prop_assert_eq!(check(&serde_json::from_value(serde_json::to_value(&observation)?)?), check(&observation));
+    }
+}

@@ -1,0 +1,203 @@
+//! Decides from successive views how long a deployment may still take to become healthy, and names what is awaited.
+
+use super::view::{Member, Problem, ProblemKind, State, Topology, View};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A Sentinel asks the master for its replicas every 10 s and announces itself every 2 s.
+const DISCOVERY_MS: u64 = 12_000;
+/// The default `repl-diskless-sync-delay`.
+const FIRST_SYNC_MS: u64 = 5000;
+/// Elections that may end in a split vote before the Sentinels count as unable to agree.
+const ELECTIONS: u64 = 3;
+/// Changes of roles that extend a wait. A deployment that keeps changing has not recovered.
+const CHANGES: usize = 30;
+
+/// The times that the manifests and the target impose, in milliseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Timeouts {
+    /// What the target may add to any step: scheduling, DNS caches, busy cores.
+    pub(super) slack: u64,
+    /// Delays and periods of one pod's startup and readiness probes.
+    pub(super) probes: u64,
+    pub(super) grace: u64,
+    /// `down-after-milliseconds` or `cluster-node-timeout`; 0 if nothing replaces a master.
+    pub(super) detection: u64,
+    /// `repl-timeout`.
+    pub(super) replication: u64,
+}
+
+impl Timeouts {
+    /// From the end of one pod until the next one is ready.
+    pub(super) fn start(&self) -> u64 {
+        self.grace + self.probes + 4 * self.slack
+    }
+
+    /// From the loss of a master until a replica has taken over.
+    pub(super) fn election(&self, view: &View) -> u64 {
+        self.slack
+            + match view.pending_election() {
+                Some(monitor) => monitor.election_ms(ELECTIONS),
+                None if view.topology() == Topology::Cluster => 2 * self.detection,
+                None => self.detection,
+            }
+    }
+
+    /// How long running servers may take to solve this problem by themselves.
+    fn repair(&self, problem: &Problem, view: &View) -> u64 {
+        let usual = self.election(view) + if view.topology() == Topology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
+        match problem.kind {
+            kind if kind.is_of_a_pod() => 0,
+            ProblemKind::SentinelTilt => 90_000,
+            ProblemKind::ReplicaNotSynced if view.masters().next().is_some() => {
+                // Sentinels redirect a replica of the wrong master only after `failover-timeout`.
+                let replica = view.replicas().find(|(member, _)| member.pod == problem.pod);
+                let redirect = view.monitors().find(|(_, monitor)| {
+                    replica.is_some_and(|(member, redis)| {
+                        redis.follows.as_ref() != Some(&monitor.host) && member.run_id.as_ref().is_some_and(|id| monitor.reachable_replicas.contains(id))
+                    })
+                });
+                usual + redirect.map_or(self.replication, |(_, monitor)| monitor.failover_timeout_ms)
+            }
+            _ => usual,
+        }
+    }
+}
+
+/// The progress that a deployment has made during one wait.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Pod UID, container, and whether it answered and was ready.
+    milestones: BTreeSet<(String, String, bool, bool)>,
+    /// When a pod last got further than before.
+    pub(super) advanced_ms: u64,
+    /// The restarts of each container when another one last came up. A crash before that may have been for want of it.
+    restarts: BTreeMap<(String, String), u64>,
+    /// How many more restarts prove a crash loop.
+    crashes: u64,
+    roles: Vec<(Option<String>, Option<String>)>,
+    changes: usize,
+    /// When a process or a role last changed.
+    pub(super) changed_ms: u64,
+}
+
+impl Progress {
+    /// For the wait after a fault. The fault itself causes one restart.
+    pub(super) fn since(before: &View, now_ms: u64) -> Self {
+        let mut progress = Self { advanced_ms: now_ms, changed_ms: now_ms, crashes: 1, ..Self::default() };
+        progress.count_restarts(before);
+        progress
+    }
+
+    fn count_restarts(&mut self, view: &View) {
+        self.restarts = view.members.iter().map(|member| ((member.uid.clone(), member.container.clone()), member.restarts)).collect();
+    }
+
+    pub(super) fn record(&mut self, view: &View) {
+        for member in &view.members {
+            if self.milestones.insert((member.uid.clone(), member.container.clone(), member.answers(), member.answers() && member.ready)) {
+                self.advanced_ms = view.at_ms;
+                if member.answers() {
+                    self.count_restarts(view);
+                }
+            }
+        }
+        let roles: Vec<_> = view.redis().map(|(member, redis)| (member.run_id.clone(), redis.follows.clone())).collect();
+        if roles != self.roles {
+            (self.roles, self.changed_ms) = (roles, view.at_ms);
+            self.changes += 1;
+        }
+    }
+
+    /// Whether processes or roles change without end.
+    pub(super) fn is_flapping(&self) -> bool {
+        self.changes > CHANGES + self.milestones.len()
+    }
+
+    /// Until when this member may take to come up; 0 if waiting does not help.
+    pub(super) fn member_deadline(&self, member: &Member, timeouts: &Timeouts) -> u64 {
+        let known = self.restarts.get(&(member.uid.clone(), member.container.clone())).copied().unwrap_or(0);
+        self.advanced_ms
+            + match &member.state {
+                _ if member.terminating => timeouts.start(),
+                State::Broken(_) | State::Protected => return 0,
+                State::Crashing(_) if member.restarts > known + self.crashes => return 0,
+                State::Unschedulable(_) => timeouts.slack / 2,
+                // The kubelet doubles its back-off from 10 s.
+                State::Crashing(_) | State::Silent(_) => timeouts.start() + (10_000 << member.restarts.min(5)) - 10_000,
+                State::Redis(_) | State::Sentinel(_) => timeouts.probes + timeouts.slack + timeouts.detection + FIRST_SYNC_MS,
+            }
+    }
+
+    /// What is awaited and until when; `None` if no problem can go away any more.
+    pub(super) fn awaited(&self, view: &View, problems: &[Problem], timeouts: &Timeouts) -> Option<(String, u64)> {
+        let deadline = |problem: &Problem| {
+            let member = view.members.iter().find(|member| member.pod == problem.pod && member.container == problem.container);
+            match member {
+                Some(member) if problem.kind.is_of_a_pod() => self.member_deadline(member, timeouts),
+                // A StatefulSet creates no further pod while one is not ready.
+                None if problem.kind == ProblemKind::MissingPod => {
+                    let is_held = problems.iter().any(|other| other.kind < problem.kind && other.workload == problem.workload);
+                    if is_held { 0 } else { self.advanced_ms.max(self.changed_ms) + timeouts.slack / 2 + timeouts.probes }
+                }
+                _ => self.advanced_ms.max(self.changed_ms) + timeouts.repair(problem, view),
+            }
+        };
+        let (problem, until) = problems.iter().map(|problem| (problem, deadline(problem))).find(|(_, until)| view.at_ms < *until)?;
+        let Problem { pod, workload, .. } = problem;
+        let what = match problem.kind {
+            ProblemKind::Crash => format!("the kubelet to restart {pod}"),
+            ProblemKind::Unschedulable => format!("a node for {pod}"),
+            ProblemKind::MissingPod => format!("the pods of {workload}"),
+            ProblemKind::Protected | ProblemKind::NotReady => format!("{pod} to be ready"),
+            ProblemKind::NoMaster | ProblemKind::SeveralMasters | ProblemKind::RefusesWrites => "one writable master".into(),
+            ProblemKind::ClusterSplit => "the cluster nodes to reach each other".into(),
+            ProblemKind::ReplicaNotSynced => format!("{pod} to sync with its master"),
+            ProblemKind::SentinelWithoutMaster => "the Sentinels to name the master".into(),
+            ProblemKind::SentinelWithoutPeers => "the Sentinels to discover the replicas and each other".into(),
+            ProblemKind::SentinelTilt => "the Sentinels to leave TILT mode".into(),
+            ProblemKind::ClientsFail => "clients to write".into(),
+        };
+        (!self.is_flapping()).then_some((what, until))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::survival::{topology::Expected, view::Redis};
+    use proptest::{prelude::*, test_runner::RngSeed};
+
+    const TIMEOUTS: Timeouts = Timeouts { slack: 15_000, probes: 2000, grace: 30_000, detection: 5000, replication: 60_000 };
+
+    fn member(pod: &str, state: State, restarts: u64) -> Member {
+        Member { pod: pod.into(), uid: pod.into(), ready: true, restarts, state, ..Member::default() }
+    }
+
+    fn waits(progress: &mut Progress, at_ms: u64, members: Vec<Member>) -> bool {
+        let view = View { at_ms, members };
+        progress.record(&view);
+        progress.awaited(&view, &view.problems(&Expected::default()), &TIMEOUTS).is_some()
+    }
+
+    #[test]
+    fn a_crash_loop_is_final_once_it_repeats_with_all_other_pods_up() {
+        let (mut progress, crashing) = (Progress::default(), |restarts| member("b", State::Crashing(String::new()), restarts));
+        let master = member("a", State::Redis(Redis::default()), 0);
+        assert!(waits(&mut progress, 1000, vec![member("a", State::default(), 0), crashing(2)]));
+        assert!(waits(&mut progress, 20_000, vec![master.clone(), crashing(2)]));
+        assert!(!waits(&mut progress, 30_000, vec![master, crashing(3)]));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn every_wait_ends(cycle in prop::collection::vec(0..4usize, 1..6)) {
+            let replica = State::Redis(Redis { follows: Some("a".into()), ..Redis::default() });
+            let states = [State::default(), State::Crashing(String::new()), State::Unschedulable(String::new()), replica];
+            let mut progress = Progress::default();
+            let mut polls = cycle.iter().cycle().zip(0..600);
+            prop_assert!(polls.any(|(state, second)| !waits(&mut progress, second * 1000, vec![member("b", states[*state].clone(), 0)])));
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Polls the pods of a running deployment and asks each Redis and Sentinel for its state.
+
+use super::{
+    Error, Result,
+    login::{Access, Login},
+    replies,
+    view::{Member, Sentinel, State, View},
+};
+use crate::{
+    manifest::{ObjectKey, roles},
+    target::{ContainerRef, Obstacle, Target, hopeless, is_of},
+    traffic::{Answer, Client, Endpoint, Limits, NOBODYS},
+};
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::Arc, time::Instant};
+
+/// A pod that is gone or frozen must not hold up the poll of the others for long.
+pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
+
+/// The state of a pod that the scheduler has neither placed nor refused.
+pub(super) const UNSCHEDULED: &str = "it is not scheduled";
+
+/// A Redis or Sentinel container of the manifests.
+pub(crate) struct Server {
+    pub(crate) role: roles::Server,
+    pub(crate) is_sentinel: bool,
+    pub(crate) access: Access,
+    /// Containers of its pod whose image is not available.
+    pub(crate) left_out: Vec<String>,
+}
+
+impl Server {
+    pub(crate) fn runs(&self, member: &Member) -> bool {
+        member.container == self.role.id.name && member.workload == self.role.id.workload.to_string()
+    }
+}
+
+/// A pod as it was last seen.
+pub(crate) struct LivePod {
+    pub(crate) json: Value,
+    pub(crate) typed: Pod,
+}
+
+/// The Redis and Sentinels that belong together.
+pub(crate) struct Deployment {
+    pub(crate) target: Arc<dyn Target>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) servers: Vec<Rc<Server>>,
+    /// The names under which Sentinels monitor this deployment; empty if all their masters count.
+    pub(super) monitored: Vec<String>,
+    began: Instant,
+    /// By UID.
+    pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
+}
+
+impl Deployment {
+    pub(crate) fn new(target: Arc<dyn Target>, client: Arc<Client>, servers: Vec<Rc<Server>>) -> Self {
+        Self { target, client, servers, monitored: Vec::new(), began: Instant::now(), pods: RefCell::default() }
+    }
+
+    /// The clock of views and observations.
+    pub(crate) fn now_ms(&self) -> u64 {
+        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Asks every member once.
+    pub(crate) async fn poll(&self) -> Result<View> {
+        let at_ms = self.now_ms();
+        let mut namespaces = BTreeMap::new();
+        let mut members = Vec::new();
+        for server in &self.servers {
+            let workload = &server.role.id.workload;
+            if !namespaces.contains_key(&workload.namespace) {
+                namespaces.insert(&workload.namespace, self.target.list("Pod", Some(&workload.namespace)).await?);
+            }
+            for json in namespaces[&workload.namespace].iter().filter(|pod| is_of(pod, workload)) {
+                members.push(self.member(server, self.remember(json)?));
+            }
+        }
+        Ok(View { at_ms, members: try_join_all(members).await? })
+    }
+
+    fn remember(&self, json: &Value) -> Result<Rc<LivePod>> {
+        let (uid, mut pods) = (json["metadata"]["uid"].as_str().unwrap_or_default(), self.pods.borrow_mut());
+        if pods.get(uid).is_none_or(|known| known.json["status"] != json["status"] || known.json["metadata"] != json["metadata"]) {
+            pods.insert(uid.to_owned(), Rc::new(LivePod { json: json.clone(), typed: Pod::deserialize(json)? }));
+        }
+        Ok(Rc::clone(&pods[uid]))
+    }
+
+    /// The pod of a member that a poll of this deployment returned.
+    pub(crate) fn pod(&self, member: &Member) -> Rc<LivePod> {
+        Rc::clone(&self.pods.borrow()[&member.uid])
+    }
+
+    pub(crate) fn container(&self, member: &Member) -> ContainerRef {
+        ContainerRef { namespace: self.key(member).namespace, pod: member.pod.clone(), container: member.container.clone() }
+    }
+
+    pub(crate) fn key(&self, member: &Member) -> ObjectKey {
+        crate::fault::key_of(&self.pod(member).json)
+    }
+
+    pub(crate) fn server(&self, member: &Member) -> Result<&Server> {
+        let server = self.servers.iter().find(|server| server.runs(member));
+        server.map(Rc::as_ref).ok_or_else(|| Error::Undecided(format!("{} is not part of the deployment", member.pod)))
+    }
+
+    /// The address and login of a member that has answered.
+    pub(crate) fn endpoint(&self, member: &Member) -> Result<Endpoint> {
+        let login = self.server(member)?.access.known().ok_or_else(|| Error::Undecided(member.to_string()))?;
+        Ok(login.at(&member.ip, login.port))
+    }
+
+    async fn member(&self, server: &Server, pod: Rc<LivePod>) -> Result<Member> {
+        let (id, no_status) = (&server.role.id, PodStatus::default());
+        let (metadata, status) = (&pod.typed.metadata, pod.typed.status.as_ref().unwrap_or(&no_status));
+        let containers = || status.container_statuses.iter().flatten();
+        let init_containers = || status.init_container_statuses.iter().flatten();
+        let condition = |name: &str| status.conditions.iter().flatten().find(|condition| condition.type_ == name);
+        let own = containers().find(|container| container.name == id.name);
+        let is_blocked = |name: &String| *name != id.name && (server.left_out.contains(name) || obstacle(&pod.json, name).is_some());
+        let unready: Vec<&String> = containers().filter(|container| !container.ready).map(|container| &container.name).collect();
+        let last_exit = own.and_then(|own| own.last_state.as_ref()?.terminated.as_ref());
+        let mut member = Member {
+            workload: id.workload.to_string(),
+            pod: metadata.name.clone().unwrap_or_default(),
+            uid: metadata.uid.clone().unwrap_or_default(),
+            container: id.name.clone(),
+            is_sentinel: server.is_sentinel,
+            node: pod.typed.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
+            ip: status.pod_ip.clone().unwrap_or_default(),
+            ready: condition("Ready").is_some_and(|ready| ready.status == "True") || !unready.is_empty() && unready.iter().copied().all(is_blocked),
+            blocked_sidecar: unready.iter().copied().find(|name| is_blocked(name)).cloned(),
+            terminating: metadata.deletion_timestamp.is_some(),
+            restarts: init_containers().chain(own).map(|container| u64::from(container.restart_count.unsigned_abs())).sum(),
+            last_exit: last_exit.map(|exit| (exit.reason.clone().unwrap_or_default(), exit.exit_code)),
+            ..Member::default()
+        };
+        let state = own.and_then(|own| own.state.as_ref());
+        member.state = if let Some(refused) = condition("PodScheduled").filter(|scheduled| scheduled.status == "False") {
+            State::Unschedulable(refused.message.clone().unwrap_or_default())
+        } else if member.node.is_empty() {
+            State::Silent(UNSCHEDULED.into())
+        } else if let Some(obstacle) = obstacle(&pod.json, &id.name) {
+            if obstacle.is_crash_loop() { State::Crashing(obstacle.words) } else { State::Broken(obstacle.words) }
+        } else if let Some(exit) = state.and_then(|state| state.terminated.as_ref()).filter(|_| has_ended(status) && !member.terminating) {
+            State::Broken(format!("container {} exited with code {} and is not restarted", id.name, exit.exit_code))
+        } else if member.ip.is_empty() || state.is_none_or(|state| state.running.is_none()) {
+            State::Silent(match init_containers().find(|init| !init.ready) {
+                Some(init) => format!("init container {} has not finished", init.name),
+                None => "its container is not running".into(),
+            })
+        } else {
+            match server.access.login(self.target.as_ref(), &self.client, &pod.typed).await? {
+                Login::Ready(endpoint) if server.is_sentinel => self.ask_sentinel(&endpoint, &mut member.run_id).await?,
+                Login::Ready(endpoint) => self.ask_redis(&endpoint, &server.access.key_prefix(), &mut member.run_id).await?,
+                Login::NotYet(why) => State::Silent(why),
+                Login::Protected => State::Protected,
+                Login::Refused(why) => return Err(Error::Untested(why)),
+            }
+        };
+        Ok(member)
+    }
+
+    async fn ask_redis(&self, endpoint: &Endpoint, prefix: &str, run_id: &mut Option<String>) -> Result<State> {
+        // With XX, a write to a missing key changes nothing, and is refused wherever writes are.
+        let key = format!("{prefix}{NOBODYS}");
+        let commands: [&[&str]; 5] = [&["INFO", "replication"], &["ROLE"], &["SET", &key, "", "XX"], &["DBSIZE"], &["CLUSTER", "NODES"]];
+        let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
+        let [info, role, write, keys, nodes] = &answers[..] else { return Err(Error::Undecided("the client lost a reply".into())) };
+        let is_loading = |answer: &Answer| matches!(answer, Answer::Refused(why) if why.starts_with("LOADING"));
+        if is_loading(&keys.answer) || is_loading(&write.answer) || !answers.iter().any(|reply| matches!(reply.answer, Answer::Value(_))) {
+            return Ok(State::Silent(keys.to_string()));
+        }
+        run_id.clone_from(&info.run_id);
+        let mut redis = info.text().map_or_else(|| replies::role(replies::items(role)), |info| replies::replication(&info));
+        redis.keys = keys.number().map_or(0, i64::unsigned_abs);
+        redis.cluster = replies::cluster_nodes(&nodes.text().unwrap_or_default());
+        match &write.answer {
+            Answer::Refused(why) if why.starts_with("READONLY") && info.text().is_none() && redis.follows.is_none() => {
+                return Err(Error::Untested("a replica answers neither INFO nor ROLE: allow one of them to test replication".into()));
+            }
+            Answer::Refused(why) | Answer::Unknown(why) if redis.follows.is_none() && !why.starts_with("MOVED") => {
+                redis.refuses = Some(why.clone());
+            }
+            _ => {}
+        }
+        Ok(State::Redis(redis))
+    }
+
+    async fn ask_sentinel(&self, endpoint: &Endpoint, run_id: &mut Option<String>) -> Result<State> {
+        let mut names = self.monitored.clone();
+        if names.is_empty() {
+            let masters = self.client.command_within(endpoint, &["SENTINEL", "MASTERS"], LIMITS).await?;
+            if !matches!(masters.answer, Answer::Value(_)) {
+                return Ok(State::Silent(masters.to_string()));
+            }
+            names.extend(replies::entries(&masters).filter_map(|mut master| master.remove("name")));
+        }
+        let questions: Vec<[&str; 3]> =
+            names.iter().flat_map(|name| ["MASTER", "SLAVES", "SENTINELS"].map(|what| ["SENTINEL", what, name])).collect();
+        let commands: Vec<&[&str]> = [&["INFO", "sentinel"][..]].into_iter().chain(questions.iter().map(|words| &words[..])).collect();
+        let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
+        let [info, rest @ ..] = &answers[..] else { return Err(Error::Undecided("the client lost a reply".into())) };
+        if !answers.iter().any(|reply| matches!(reply.answer, Answer::Value(_))) {
+            return Ok(State::Silent(info.to_string()));
+        }
+        run_id.clone_from(&info.run_id);
+        let monitors = rest.chunks_exact(3).map(|three| replies::monitor(&replies::pairs(replies::items(&three[0])), &three[1], &three[2]));
+        Ok(State::Sentinel(Sentinel {
+            tilt: info.text().is_some_and(|info| replies::field(&info, "sentinel_tilt") == Some("1")),
+            monitors: monitors.filter(|monitor| !monitor.name.is_empty()).collect(),
+        }))
+    }
+}
+
+fn has_ended(status: &PodStatus) -> bool {
+    matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"))
+}
+
+/// What keeps this container, or an init container before it, from running. The pod's other containers do not count.
+pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
+    let status = &pod["status"];
+    let own: Vec<&Value> = status["containerStatuses"].as_array().into_iter().flatten().filter(|status| status["name"] == container).collect();
+    hopeless(&json!({ "status": { "initContainerStatuses": status["initContainerStatuses"], "containerStatuses": own } }), container, 0)
+}

@@ -1,0 +1,143 @@
+//! One client per shard that writes before, during and after the event.
+
+use super::{Run, route::Route};
+use crate::{
+    survival::{
+        Error, Result,
+        deadline::Progress,
+        deployment::LIMITS,
+        observation::{WriteOutcome, Writes},
+        view::{Member, Problem, ProblemKind, View},
+    },
+    traffic::{Endpoint, Fate, Ledger, Place, TrafficError, Workload, Write, Writing},
+};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
+use tokio::task::JoinHandle;
+
+/// Writes per second. An outage is measured to 20 ms.
+const RATE: f64 = 50.0;
+
+/// A client without a stable address to connect to is replaced when pods get new ones.
+#[derive(Default)]
+pub(super) struct Writer {
+    current: Option<(Endpoint, Writing)>,
+    replaced: Vec<JoinHandle<std::result::Result<Ledger, TrafficError>>>,
+    /// When a poll last saw a new write, and that write.
+    seen: Option<(u64, Write)>,
+}
+
+impl Writer {
+    /// Whether it has started and its latest write, if any, was acknowledged.
+    pub(super) fn is_writing(&self) -> bool {
+        self.current.is_some() && self.seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
+    }
+
+    fn replace(&mut self, next: Option<(Endpoint, Writing)>) {
+        self.replaced.extend(std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())));
+    }
+
+    pub(super) async fn stop(mut self) -> Result<Ledger> {
+        self.replace(None);
+        let mut all = Ledger::default();
+        for stopped in self.replaced {
+            let mut ledger = stopped.await.map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
+            if ledger.workloads.iter().any(|workload| !workload.complete) {
+                return Err(Error::Undecided("the client pod ended during the event".into()));
+            }
+            // A comparison expects an acknowledged write of each workload.
+            if ledger.acknowledged() == 0 {
+                ledger.workloads.clear();
+            }
+            all.extend(ledger);
+        }
+        all.writes.sort_by_key(|write| write.sent_unix_ns);
+        Ok(all)
+    }
+}
+
+impl Run {
+    /// Starts the clients. If they cannot write the way the application would, that is recorded and they connect to the pods.
+    pub(super) async fn start_clients(&self) -> Result {
+        if self.route.borrow().is_some() {
+            return Ok(());
+        }
+        let route = self.choose_route(&self.view()).await?;
+        self.observation.borrow_mut().route = route.to_string();
+        for route in [route, Route::Pods] {
+            self.route.replace(Some(route));
+            let mut progress = Progress::since(&self.view(), self.deployment.now_ms());
+            let problems = self.settle(&mut progress, 0, |_| false).await?.problems;
+            if problems.is_empty() {
+                return Ok(());
+            }
+            self.observation.borrow_mut().before.problems.extend(problems);
+        }
+        Err(Error::Undecided(format!("clients cannot write before the event: {}", self.view())))
+    }
+
+    /// Gives each client the address that its route has in this view.
+    pub(super) async fn point_clients(&self, view: &View) -> Result {
+        self.masters(view);
+        let count = self.shards.borrow().len();
+        for index in 0..count {
+            let (endpoint, prefix) = {
+                let shard = &mut self.shards.borrow_mut()[index];
+                let last = shard.writer.current.as_ref().and_then(|(_, writing)| writing.last());
+                if last.as_ref() != shard.writer.seen.as_ref().map(|(_, write)| write) {
+                    shard.writer.seen = last.map(|write| (view.at_ms, write));
+                }
+                let current = shard.writer.current.as_ref().map(|(endpoint, _)| endpoint);
+                (self.address(shard, view)?.filter(|endpoint| Some(endpoint) != current), shard.prefix.clone())
+            };
+            if let Some(endpoint) = endpoint {
+                let keys = format!("{prefix}client-{}:{{}}", self.writers.replace(self.writers.get() + 1));
+                let workload = Workload { places: vec![Place::new(0, keys)], writers: 1, limits: LIMITS, ..Workload::default() };
+                let writing = self.deployment.client.write(&endpoint, workload.per_second(RATE)).await?;
+                self.shards.borrow_mut()[index].writer.replace(Some((endpoint, writing)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The first client whose latest write since `since_ms` was not acknowledged by its shard's master.
+    pub(super) fn client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
+        let route = self.route.borrow().as_ref()?.to_string();
+        let masters = self.masters(view);
+        self.shards.borrow().iter().zip(masters).find_map(|(shard, master)| {
+            let is_master = |write: &Write| {
+                master.as_ref().is_some_and(|master: &Member| write.run_id.is_none() || write.run_id.as_deref() == master.run_id.as_deref())
+            };
+            let error = match shard.writer.seen.as_ref().filter(|(at, _)| *at >= since_ms).map(|(_, write)| (write, &write.fate)) {
+                Some((write, Fate::Acknowledged)) if is_master(write) => return None,
+                Some((_, Fate::Acknowledged)) => "their writes go to another Redis than the master",
+                Some((_, Fate::Refused { reason } | Fate::Unknown { reason })) => reason,
+                None => "no answer",
+            };
+            Some(Problem::of(ProblemKind::ClientsFail, &shard.master, format!("clients cannot write through {route}: {error}")))
+        })
+    }
+
+    /// Groups consecutive writes by outcome. `lost` has the times at which the lost ones were acknowledged.
+    pub(super) fn summarise(&self, ledger: &Ledger, lost: &BTreeSet<u64>) -> Vec<Writes> {
+        let mut groups: Vec<Writes> = Vec::new();
+        for write in &ledger.writes {
+            let since_start = (SystemTime::UNIX_EPOCH + Duration::from_nanos(write.answered_unix_ns)).duration_since(self.began);
+            let at_ms = u64::try_from(since_start.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+            let (outcome, server) = match &write.fate {
+                Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => (WriteOutcome::Lost, write.run_id.as_deref()),
+                Fate::Acknowledged => (WriteOutcome::Acknowledged, write.run_id.as_deref()),
+                Fate::Refused { reason } | Fate::Unknown { reason } => (WriteOutcome::Failed(reason.clone()), None),
+            };
+            match groups.last_mut() {
+                Some(last) if last.server.as_deref() == server && std::mem::discriminant(&last.outcome) == std::mem::discriminant(&outcome) => {
+                    (last.until_ms, last.count, last.outcome) = (at_ms.max(last.until_ms), last.count + 1, outcome);
+                }
+                _ => groups.push(Writes { from_ms: at_ms, until_ms: at_ms, count: 1, outcome, server: server.map(Into::into) }),
+            }
+        }
+        groups
+    }
+}

@@ -1,0 +1,164 @@
+//! What events have in common: choosing victims, recording a fault, and waiting for the deployment to react.
+
+use super::Run;
+use crate::{
+    fault::{self, Deletion},
+    survival::{
+        Error, Result,
+        observation::{Election, Fault},
+        view::{Member, State, Topology},
+    },
+    target::{Kill, Target},
+    wait::Poll,
+};
+use futures::future::try_join_all;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
+const TILT_MS: u64 = 90_000;
+
+impl Run {
+    pub(in crate::survival) fn target(&self) -> &dyn Target {
+        self.deployment.target.as_ref()
+    }
+
+    /// The master of the first shard.
+    pub(crate) fn master(&self) -> Member {
+        self.shards.borrow()[0].master.clone()
+    }
+
+    /// The masters of the workload under test, of a cluster only one. If the workload has only replicas, one of those.
+    pub(crate) fn victims(&self) -> Vec<Member> {
+        let (view, is_own) = (self.view(), |member: &Member| self.deployment.servers[0].runs(member));
+        let mut victims: Vec<Member> = self.shards.borrow().iter().map(|shard| shard.master.clone()).filter(is_own).collect();
+        if victims.is_empty() {
+            victims.extend(view.redis().map(|(member, _)| member.clone()).find(is_own));
+        } else if view.topology() == Topology::Cluster {
+            victims.truncate(1);
+        }
+        victims
+    }
+
+    /// Records that a fault hits these members from now on. `verb` continues the name of a pod.
+    pub(in crate::survival) fn begin_fault(&self, members: &[Member], verb: &str) {
+        let pods: Vec<String> = members.iter().map(|member| member.pod.clone()).collect::<BTreeSet<_>>().into_iter().collect();
+        let what = if let [pod] = &pods[..] { format!("{pod} {verb}") } else { format!("each of {} pods {verb}", pods.len()) };
+        let fault = Fault { at_ms: self.deployment.now_ms(), what, pods, master: self.master().pod, ..Fault::default() };
+        let mut observation = self.observation.borrow_mut();
+        observation.views.push(self.view());
+        observation.faults.push(fault);
+    }
+
+    /// Records a fault of the first victim's node, and returns the node.
+    pub(in crate::survival) async fn begin_node_fault(&self, verb: &str) -> Result<String> {
+        fault::can_break_nodes(self.target()).await?;
+        let node = self.victims().into_iter().next().ok_or_else(|| Error::Undecided(format!("no pod answers: {}", self.view())))?.node;
+        self.keep_shards_on(&node);
+        let members: Vec<Member> = self.view().members.into_iter().filter(|member| member.node == node).collect();
+        self.begin_fault(&members, verb);
+        self.update_fault(|fault| fault.what = format!("the node of {} {verb}", fault.pods.join(" and ")));
+        Ok(node)
+    }
+
+    /// Reads or changes the record of the latest fault.
+    pub(in crate::survival) fn update_fault<T: Default>(&self, update: impl FnOnce(&mut Fault) -> T) -> T {
+        self.observation.borrow_mut().faults.last_mut().map(update).unwrap_or_default()
+    }
+
+    pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
+        let containers: Vec<_> = members.iter().map(|member| self.deployment.container(member)).collect();
+        let kills = containers.iter().map(|container| fault::kill_container(self.target(), container, Kill::Kill));
+        self.during(try_join_all(kills)).await.map(drop)
+    }
+
+    pub(in crate::survival) async fn delete(&self, members: &[Member], how: Deletion) -> Result {
+        let pods: BTreeMap<_, _> = members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
+        let began = std::time::Instant::now();
+        self.during(try_join_all(pods.values().map(|pod| fault::delete_pod(self.target(), &pod.json, how)))).await?;
+        let outlived = how == Deletion::InOrder && pods.values().all(|pod| began.elapsed() >= fault::grace_period(&pod.json));
+        self.update_fault(|fault| fault.outlived_grace |= outlived);
+        Ok(())
+    }
+
+    /// Waits while the old master is away, until a replica takes over or none can any more. Returns whether one did.
+    pub(in crate::survival) async fn await_election(&self, old: &Member) -> Result<bool> {
+        let began = self.deployment.now_ms();
+        let fault_ms = self.update_fault(|fault| fault.at_ms);
+        let before = self.observation.borrow().views.iter().rfind(|view| view.at_ms <= fault_ms).cloned().unwrap_or_default();
+        let candidates: Vec<&String> = before.replicas_of(old).map(|(replica, _)| &replica.uid).collect();
+        let (mut since, mut until) = (began, 0);
+        let election = self.watch(async |view| {
+            let masters = || view.masters().map(|(member, _)| member);
+            let is_elected = |member: &&Member| candidates.contains(&&member.uid) && (before.topology() != Topology::Sentinel || view.votes(member) > 0);
+            let promoted = masters().find(is_elected).map(|member| member.pod.clone());
+            if promoted.is_none() && masters().any(|member| member.pod == old.pod && member.run_id != old.run_id) {
+                return Ok(Poll::Ready(None));
+            }
+            if view.sentinels().any(|(_, sentinel)| sentinel.tilt) {
+                since = view.at_ms.min(began + TILT_MS);
+            }
+            until = until.max(match (self.timeouts.detection, candidates.is_empty()) {
+                (0, _) => since + 1000,
+                (detection, true) => since + detection + 1000,
+                _ => since + self.timeouts.election(view),
+            });
+            if promoted.is_none() && view.at_ms < until {
+                return Ok(self.awaiting(format!("a replica to take over from {}", old.pod), until));
+            }
+            Ok(Poll::Ready(Some(Election { promoted, view: view.clone() })))
+        });
+        let election = election.await?;
+        let promoted = election.as_ref().is_some_and(|election| election.promoted.is_some());
+        let waits = election.as_ref().is_some_and(|election| !promoted && self.client_problem(&election.view, began).is_some());
+        self.update_fault(|fault| (fault.election, fault.waits) = (election, waits));
+        Ok(promoted)
+    }
+
+    /// Waits after an election until clients write to the new master. If they do not, they depend on the old master's return.
+    pub(in crate::survival) async fn await_clients(&self) -> Result {
+        let began = self.deployment.now_ms();
+        let until = began + 2 * self.timeouts.slack + self.timeouts.detection + self.timeouts.probes;
+        let problem = self.watch(async |view| {
+            Ok(match self.client_problem(view, began) {
+                Some(_) if view.at_ms < until => self.awaiting("clients to write to the new master", until),
+                problem => Poll::Ready(problem),
+            })
+        });
+        let problem = problem.await?;
+        self.update_fault(|fault| (fault.waits, fault.stranded) = (problem.is_some(), problem));
+        Ok(())
+    }
+
+    /// Waits while a node is away, until its pods run elsewhere or cannot. If the master cannot, waits for an election.
+    pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
+        let fault = self.update_fault(|fault| fault.clone());
+        let before = self.observation.borrow().views.iter().rfind(|view| view.at_ms <= fault.at_ms).cloned().unwrap_or_default();
+        let own = &self.deployment.servers[0];
+        let (old, mut progress) = (before.members.iter().filter(|member| own.runs(member)), self.progress());
+        let running = old.clone().filter(|member| !member.node.is_empty()).count();
+        let is_gone = |member: &Member| old.clone().any(|old| old.uid == member.uid && fault.pods.contains(&old.pod));
+        let moved = self.watch(async |view| {
+            progress.record(view);
+            let pods = || view.members.iter().filter(|member| own.runs(member) && !is_gone(member));
+            if pods().filter(|member| !member.node.is_empty()).count() >= running {
+                return Ok(Poll::Ready(true));
+            }
+            let is_bound = pods().any(|member| matches!(&member.state, State::Unschedulable(why) if why.contains("node affinity")));
+            let until = pods().filter(|member| !member.ready).map(|member| progress.member_deadline(member, &self.timeouts)).max();
+            let until = until.unwrap_or(progress.advanced_ms + self.timeouts.slack / 2);
+            Ok(if is_bound || view.at_ms > until { Poll::Ready(false) } else { self.awaiting("another node for the pod", until) })
+        });
+        if moved.await? {
+            return Ok(());
+        }
+        match before.masters().find(|(member, _)| member.pod == fault.master && fault.pods.contains(&member.pod)) {
+            Some((master, _)) if self.timeouts.detection > 0 && self.observation.borrow().before.problems.is_empty() => {
+                if self.await_election(master).await? {
+                    self.await_clients().await?;
+                }
+            }
+            _ => self.update_fault(|fault| fault.waits = true),
+        }
+        Ok(())
+    }
+}

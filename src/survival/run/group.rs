@@ -1,0 +1,154 @@
+//! Finds the workloads that belong to the Redis under test: first from the manifests, then from what the running servers report.
+
+use super::{Plan, Run};
+use crate::{
+    manifest::{Roles, Workload, roles},
+    survival::{
+        Error, Event, Result,
+        deadline::Timeouts,
+        deployment::Server,
+        events::Needs,
+        login::Access,
+        view::{Member, Topology, View},
+    },
+};
+use k8s_openapi::api::core::v1::PodSpec;
+use serde::Deserialize as _;
+use std::{collections::BTreeSet, rc::Rc};
+
+fn may_replicate(redis: &roles::Redis) -> bool {
+    redis.replicates || redis.hidden_start.is_some() || redis.server.config.is_on("cluster-enabled", false)
+}
+
+/// The Redis itself, then each Redis and Sentinel that may belong to it. The flag is set for Sentinels.
+pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r roles::Server, bool)> {
+    let namespace = &redis.server.id.workload.namespace;
+    let is_near = |server: &roles::Server| {
+        server.id.workload.namespace == *namespace || configured_masters(server).any(|host| host.split('.').skip(1).any(|label| label == namespace))
+    };
+    let follows = |server: &roles::Server| configured_masters(&redis.server).any(|host| is_behind(server, host));
+    let others = roles.redis.iter().filter(|other| other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis)));
+    let others = others.map(|other| (&other.server, false)).chain(roles.sentinels.iter().map(|sentinel| (&sentinel.server, true)));
+    let others = others.filter(|(server, _)| server.replicas != Some(0) && (is_near(server) || follows(server)));
+    [(&redis.server, false)].into_iter().chain(others).collect()
+}
+
+/// Why the event cannot happen to this Redis, if the manifests alone show that.
+pub(crate) fn unmet_need(roles: &Roles, redis: &roles::Redis, event: Event) -> Option<String> {
+    let is_single = redis.server.replicas.is_some_and(|pods| pods <= 1) && peers(roles, redis).len() == 1;
+    (is_single && event.spec().needs != Needs::Any).then(|| format!("{} is a single Redis", redis.server.id.workload))
+}
+
+/// The hosts in its `replicaof` and `sentinel monitor` lines.
+fn configured_masters(server: &roles::Server) -> impl Iterator<Item = &String> {
+    let monitors = server.config.settings("sentinel").iter().filter(|line| line.values.first().is_some_and(|word| word == "monitor"));
+    server.config.settings("replicaof").iter().filter_map(|line| line.values.first()).chain(monitors.filter_map(|line| line.values.get(2)))
+}
+
+/// Whether the host names one of the server's Services, or a pod of its StatefulSet.
+fn is_behind(server: &roles::Server, host: &str) -> bool {
+    let first = host.split('.').next().unwrap_or(host);
+    let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| name == server.id.workload.name && number.parse::<u32>().is_ok());
+    is_pod || server.services.iter().any(|service| service.key.name == first)
+}
+
+/// The peers that can run on this target.
+pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
+    let server = |(role, is_sentinel): (&roles::Server, bool)| {
+        let left_out = plan.applied.without_program.iter().filter(|without| without.owner == role.id.workload);
+        let access = Access::new(&plan.set, &plan.roles, role, &plan.config, &plan.redactor);
+        Rc::new(Server { role: role.clone(), is_sentinel, access, left_out: left_out.map(|without| without.container.clone()).collect() })
+    };
+    peers(&plan.roles, &plan.redis).into_iter().filter(|(server, _)| plan.missing_image(&server.id).is_none()).map(server).collect()
+}
+
+impl Plan {
+    /// The image that keeps this container from running here: its own, or that of an init container.
+    pub(crate) fn missing_image(&self, id: &roles::ContainerId) -> Option<&str> {
+        let workload = Workload::of(self.set.get(&id.workload)?)?;
+        let mut needed = workload.containers().filter(|container| container.init || container.name() == id.name);
+        needed.find_map(|container| self.applied.left_out(&id.workload, container.name())).map(|without| without.image.as_str())
+    }
+}
+
+/// The longest times that the peers' pod templates allow.
+pub(super) fn timeouts(plan: &Plan) -> Timeouts {
+    let mut timeouts = Timeouts { slack: plan.start_timeout.as_secs() * 1000 / 4, ..Timeouts::default() };
+    for workload in peers(&plan.roles, &plan.redis).iter().filter_map(|(server, _)| Workload::of(plan.set.get(&server.id.workload)?)) {
+        // The API server has refused a template that does not parse.
+        let Some(Ok(pod)) = workload.object.at(&workload.pod_spec()).map(PodSpec::deserialize) else { continue };
+        let min_ready = workload.object.json["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
+        let or = |value: Option<i32>, default| value.map_or(default, |value| u64::from(value.unsigned_abs()));
+        for container in &pod.containers {
+            let startup = container.startup_probe.iter().map(|probe| (probe, or(probe.failure_threshold, 3)));
+            let readiness = container.readiness_probe.iter().map(|probe| (probe, or(probe.success_threshold, 1)));
+            let seconds = startup.chain(readiness).map(|(probe, rounds)| or(probe.initial_delay_seconds, 0) + or(probe.period_seconds, 10) * rounds);
+            timeouts.probes = timeouts.probes.max((seconds.sum::<u64>() + min_ready).saturating_mul(1000));
+        }
+        timeouts.grace = timeouts.grace.max(pod.termination_grace_period_seconds.map_or(30, i64::unsigned_abs).min(86_400) * 1000);
+    }
+    timeouts
+}
+
+/// Whether `server` replicates from `other`, monitors it, or shares a cluster with it.
+fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
+    let theirs = || view.members.iter().filter(|member| other.runs(member));
+    let is_theirs = |host: &String| is_behind(&other.role, host) || theirs().any(|member| member.is_at(host));
+    let replicates = view.redis().filter(|(member, _)| server.runs(member)).any(|(_, own)| {
+        own.follows.as_ref().is_some_and(is_theirs)
+            || theirs().filter_map(Member::redis).any(|redis| {
+                own.is_synced_with(redis) || redis.myself().is_some_and(|node| own.cluster.iter().any(|known| known.id == node.id))
+            })
+    });
+    let mut monitors = view.monitors().filter(|(member, _)| server.runs(member));
+    !other.is_sentinel
+        && (replicates
+            || server.is_sentinel && server.role.id.workload == other.role.id.workload
+            || monitors.any(|(_, monitor)| is_theirs(&monitor.host) || theirs().any(|member| monitor.names(member)))
+            || configured_masters(&server.role).any(is_theirs))
+}
+
+impl Run {
+    /// Reads how many pods each workload asks for. An earlier step may have scaled it.
+    pub(super) async fn expect_pods(&mut self) -> Result {
+        self.expected.pods.clear();
+        for id in self.deployment.servers.iter().map(|server| &server.role.id) {
+            let live = self.deployment.target.get(&id.workload).await?.unwrap_or_default();
+            let pods = live["spec"]["replicas"].as_u64().and_then(|pods| pods.try_into().ok()).unwrap_or(1);
+            self.expected.pods.push((id.workload.to_string(), id.name.clone(), pods));
+        }
+        Ok(())
+    }
+
+    /// Leaves out the peers that turned out to belong to another Redis.
+    pub(super) fn drop_unrelated(&mut self) -> Result {
+        let (view, all) = (self.view(), self.deployment.servers.clone());
+        let (mut own, mut rest): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|server| server.role.id == self.plan.redis.server.id);
+        let is_linked = |server: &Server, own: &Server| depends_on(server, own, &view) || !own.is_sentinel && depends_on(own, server, &view);
+        while let Some(next) = rest.iter().position(|server| own.iter().any(|own| is_linked(server, own))) {
+            own.push(rest.remove(next));
+        }
+        let is_orphan = |server: &Server| !all.iter().any(|other| depends_on(server, other, &view));
+        let has_master = |server: &Server| view.masters().any(|(member, _)| server.runs(member));
+        if let Some((_, replica)) = view.replicas().find(|(member, _)| own[0].runs(member)).filter(|_| !has_master(&own[0]) && is_orphan(&own[0])) {
+            let (workload, host) = (&own[0].role.id.workload, replica.follows.as_deref().unwrap_or_default());
+            return Err(Error::Untested(format!("no pod takes writes: {workload} follows {host}, which is not in these manifests")));
+        }
+        // A Sentinel or replica that names no Redis of the set is broken. It counts for the Redis that it can be meant for.
+        let pods = view.members.iter().filter(|member| own.iter().any(|server| server.runs(member))).count();
+        let is_only_master = !rest.iter().any(|server| has_master(server));
+        let follows = |server: &Server| server.is_sentinel || self.plan.roles.redis.iter().any(|redis| redis.server.id == server.role.id && redis.replicates);
+        if pods > 1 || is_only_master {
+            own.extend(rest.into_iter().filter(|server| follows(server) && is_orphan(server) && !has_master(server)));
+        }
+        let members = view.members.into_iter().filter(|member| own.iter().any(|server| server.runs(member))).collect();
+        let view = View { members, at_ms: view.at_ms };
+        let monitors = view.monitors().filter(|(_, monitor)| view.members.iter().any(|member| monitor.names(member)));
+        if view.topology() == Topology::Sentinel {
+            self.deployment.monitored = monitors.map(|(_, monitor)| monitor.name.clone()).collect::<BTreeSet<_>>().into_iter().collect();
+        }
+        self.deployment.servers = own;
+        self.latest.replace(view);
+        Ok(())
+    }
+}

@@ -1,0 +1,273 @@
+//! Runs one event against a deployment and records an observation: start, write, inject, recover, read back.
+
+mod clients;
+mod cluster;
+mod faults;
+mod group;
+mod logs;
+mod route;
+mod shards;
+mod stall;
+
+use self::{logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
+use super::{
+    Error, Event, Result,
+    deadline::{Progress, Timeouts},
+    deployment::{Deployment, UNSCHEDULED},
+    events::Needs,
+    observation::{Observation, Settling},
+    topology::Expected,
+    view::{Problem, ProblemKind, State, Topology, View},
+};
+use crate::{
+    config::Config,
+    manifest::{ManifestSet, Roles, roles},
+    redact::Redactor,
+    target::{Applied, Target},
+    traffic::{Client, Comparison, Ledger},
+    wait::{self, Poll},
+};
+pub(crate) use group::{peers, unmet_need};
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+/// Applied manifests, and the Redis of them that is tested.
+pub(crate) struct Plan {
+    pub(crate) set: Arc<ManifestSet>,
+    pub(crate) roles: Arc<Roles>,
+    pub(crate) redis: roles::Redis,
+    pub(crate) applied: Applied,
+    pub(crate) config: Config,
+    pub(crate) redactor: Redactor,
+    /// How long the target may take to start a pod, apart from its probes.
+    pub(crate) start_timeout: Duration,
+}
+
+/// A deployment under test. The cells let a poll run beside the injection of a fault.
+pub(crate) struct Run {
+    pub(crate) plan: Plan,
+    pub(crate) deployment: Deployment,
+    pub(crate) observation: RefCell<Observation>,
+    pub(super) timeouts: Timeouts,
+    /// The time that `Deployment::now_ms` counts from.
+    began: SystemTime,
+    expected: Expected,
+    shards: RefCell<Vec<LiveShard>>,
+    route: RefCell<Option<Route>>,
+    latest: RefCell<View>,
+    /// UIDs of new pods that a stuck rollout left beside the old ones.
+    pub(super) ignored: RefCell<Vec<String>>,
+    /// Numbers the writers, so that each has keys of its own.
+    writers: Cell<usize>,
+    logs: Logs,
+    heartbeat: Heartbeat,
+}
+
+impl Run {
+    /// Waits until the deployment is healthy or cannot become so, and finds its topology.
+    pub(crate) async fn start(plan: Plan, target: Arc<dyn Target>, client: Arc<Client>) -> Result<Self> {
+        let mut run = Self {
+            deployment: Deployment::new(target, client, group::servers(&plan)),
+            observation: RefCell::new(Observation { workload: plan.redis.server.id.workload.to_string(), ..Observation::default() }),
+            timeouts: group::timeouts(&plan),
+            plan,
+            began: SystemTime::now(),
+            expected: Expected::default(),
+            shards: RefCell::default(),
+            route: RefCell::default(),
+            latest: RefCell::default(),
+            ignored: RefCell::default(),
+            writers: Cell::default(),
+            logs: Logs::default(),
+            heartbeat: Heartbeat::start(),
+        };
+        let mut progress = Progress::default();
+        run.expect_pods().await?;
+        let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
+        if run.form_cluster(&pods).await? {
+            progress.advanced_ms = run.deployment.now_ms();
+        }
+        run.drop_unrelated()?;
+        run.expect_pods().await?;
+        run.expected.unready_replicas = run.view().replicas().any(|(member, redis)| !member.ready && redis.link_up);
+        let before = run.settle(&mut progress, 0, |_| true).await?;
+        run.expected.masters = Some(before.view.masters().count());
+        run.find_shards(&before.view).await?;
+        let observation = run.observation.get_mut();
+        (observation.topology, observation.before) = (before.view.topology(), before);
+        Ok(run)
+    }
+
+    /// Whether a master accepts writes. Without one, only [`Self::finish`] is left to do.
+    pub(crate) fn is_writable(&self) -> bool {
+        !self.shards.borrow().is_empty()
+    }
+
+    /// Injects the event while clients write, and undoes what an administrator would have to undo.
+    pub(crate) async fn inject(&self, event: Event) -> Result {
+        if self.has_faults() && !self.recover(0).await? {
+            return Ok(());
+        }
+        self.observation.borrow_mut().event = Some(event);
+        if let Some(reason) = self.obstacle_to(event) {
+            return self.skip(reason);
+        }
+        self.start_clients().await?;
+        (event.spec().inject)(self).await
+    }
+
+    fn obstacle_to(&self, event: Event) -> Option<String> {
+        let Observation { topology, before, workload, .. } = &*self.observation.borrow();
+        let pod = before.view.members.first().map(|member| &member.uid);
+        match (event.spec().needs, before.problems.first()) {
+            (Needs::Any, _) => None,
+            (_, Some(_)) => Some("the deployment is not healthy to begin with".into()),
+            _ if *topology != Topology::Sentinel && before.view.members.iter().all(|member| Some(&member.uid) == pod) => {
+                Some(format!("{workload} is a single Redis"))
+            }
+            (Needs::Replicas, _) if *topology == Topology::Independent => Some(format!("the pods of {workload} do not replicate")),
+            _ => None,
+        }
+    }
+
+    /// Records that the event cannot happen to this deployment.
+    pub(super) fn skip(&self, reason: String) -> Result {
+        self.observation.borrow_mut().skipped = Some(reason);
+        Ok(())
+    }
+
+    fn has_faults(&self) -> bool {
+        !self.observation.borrow().faults.is_empty()
+    }
+
+    /// Waits for recovery, reads back and completes the observation. Returns the writes made during the event, and all that was lost.
+    pub(crate) async fn finish(&self) -> Result<(Ledger, Comparison)> {
+        let mut written = Default::default();
+        if self.has_faults() && self.observation.borrow().skipped.is_none() {
+            // A member notices a missing peer only after its timeout.
+            let detection = self.timeouts.detection;
+            self.recover(if detection == 0 { 0 } else { detection + 1000 }).await?;
+            written = self.read_back().await?;
+        }
+        let view = self.view();
+        let (logs, warnings) = (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
+        let mut observation = self.observation.borrow_mut();
+        let unscheduled = view.members.iter().find(|member| member.state == State::Silent(UNSCHEDULED.into()));
+        if let Some(member) = unscheduled.filter(|_| !warnings.iter().any(|warning| warning.reason.contains("Provision"))) {
+            let remedy = "check its scheduler and its volume provisioner";
+            return Err(Error::Undecided(format!("the cluster did not schedule {} and gave no reason: {remedy}", member.pod)));
+        }
+        let tilt = observation.views.iter().chain([&view]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
+        let tilt = tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod));
+        (observation.logs, observation.warnings, observation.stall) = (logs, warnings, self.heartbeat.stall().or(tilt));
+        Ok(written)
+    }
+
+    /// Waits until the deployment is as healthy as before the event and its roles have not changed for `steady_ms`. Returns whether it is.
+    pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
+        if self.observation.borrow().after.as_ref().is_some_and(|after| !after.problems.is_empty()) {
+            return Ok(false);
+        }
+        let known = self.observation.borrow().before.problems.clone();
+        let is_new = |problem: &Problem| {
+            !known.iter().any(|old| {
+                // Between two crashes a container is merely not ready.
+                let is_alike = old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
+                let was_up = || self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container);
+                is_alike && (&old.workload, &old.container) == (&problem.workload, &problem.container) && !(problem.kind.is_of_a_pod() && was_up())
+            })
+        };
+        let after = self.settle(&mut self.progress(), if known.is_empty() { steady_ms } else { 0 }, is_new).await?;
+        let recovered = after.problems.is_empty();
+        if recovered {
+            self.sample_services(&after.view).await?;
+        }
+        self.observation.borrow_mut().after = Some(after);
+        Ok(recovered)
+    }
+
+    /// Starts to track the progress after a fault.
+    pub(super) fn progress(&self) -> Progress {
+        Progress::since(&self.latest.borrow(), self.deployment.now_ms())
+    }
+
+    /// Polls until no problem that `counts` is left, or until none of them can go away any more.
+    async fn settle(&self, progress: &mut Progress, steady_ms: u64, counts: impl Fn(&Problem) -> bool) -> Result<Settling> {
+        let (began, mut polls_past_deadline) = (self.deployment.now_ms(), 0);
+        self.watch(async |view| {
+            progress.record(view);
+            let mut problems = view.problems(&self.expected);
+            problems.retain(&counts);
+            if problems.is_empty() {
+                problems.extend(self.client_problem(view, began));
+            }
+            let steady_at = progress.changed_ms + steady_ms;
+            if problems.is_empty() && view.at_ms < steady_at {
+                if !progress.is_flapping() {
+                    return Ok(self.awaiting("the failure timeout to pass without a change of roles", steady_at));
+                }
+                problems.push(Problem::of(ProblemKind::NoMaster, &Default::default(), format!("the roles keep changing: {view}")));
+            }
+            if let Some((what, until)) = progress.awaited(view, &problems, &self.timeouts) {
+                polls_past_deadline = 0;
+                return Ok(self.awaiting(what, until));
+            }
+            // One slow answer at the deadline is no result.
+            polls_past_deadline += 1;
+            if !problems.is_empty() && polls_past_deadline < 3 {
+                return Ok(self.awaiting("one more poll", view.at_ms));
+            }
+            Ok(Poll::Ready(Settling { view: view.clone(), problems, waited_ms: view.at_ms - began }))
+        })
+        .await
+    }
+
+    /// Polls until `decide` has a result.
+    pub(super) async fn watch<T>(&self, mut decide: impl AsyncFnMut(&View) -> Result<Poll<T>>) -> Result<T> {
+        let shortest = Duration::from_millis(20 * self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum::<u64>());
+        wait::poll(shortest, async || decide(&self.poll().await?).await).await
+    }
+
+    pub(super) fn awaiting<T>(&self, what: impl Into<String>, until_ms: u64) -> Poll<T> {
+        Poll::Pending(what.into(), Duration::from_millis(until_ms.saturating_sub(self.deployment.now_ms())))
+    }
+
+    /// Keeps polling while `work` runs.
+    pub(super) async fn during<T, E: Into<Error>>(&self, work: impl Future<Output = std::result::Result<T, E>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            done = work => done.map_err(Into::into),
+            failed = wait::watched(drop, self.watch(async |_| Ok(self.awaiting("", 0)))) => failed,
+        }
+    }
+
+    /// The result of the last poll.
+    pub(crate) fn view(&self) -> View {
+        self.latest.borrow().clone()
+    }
+
+    async fn poll(&self) -> Result<View> {
+        let mut view = self.deployment.poll().await?;
+        view.members.retain(|member| !self.ignored.borrow().contains(&member.uid));
+        self.latest.replace(view.clone());
+        if self.has_faults() {
+            let roles = |view: &View| -> Vec<_> {
+                let answering = view.members.iter().filter(|member| member.answers());
+                let tilted = view.sentinels().any(|(_, sentinel)| sentinel.tilt);
+                answering.map(|member| (member.run_id.clone(), member.to_string(), tilted)).collect()
+            };
+            let views = &mut self.observation.borrow_mut().views;
+            if views.last().is_none_or(|last| roles(last) != roles(&view)) {
+                views.push(view.clone());
+            }
+        }
+        if self.route.borrow().is_some() {
+            self.logs.follow(&self.deployment, &view, !self.has_faults()).await;
+            self.point_clients(&view).await?;
+        }
+        Ok(view)
+    }
+}

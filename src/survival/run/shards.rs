@@ -1,0 +1,191 @@
+//! The data of each master: its settings and files, the writes before the event, and what is left afterwards.
+
+use super::{Run, clients::Writer};
+use crate::{
+    survival::{
+        Error, Result,
+        observation::{ReadBack, Shard},
+        persistence::Persistence,
+        replies,
+        view::{Member, Topology, View},
+    },
+    traffic::{Comparison, Kind, Ledger, Limits, Place, Workload, slot_of},
+    wait::Poll,
+};
+use std::collections::BTreeMap;
+
+/// The writes that each master acknowledges before the event.
+const WRITES: u64 = 300;
+
+pub(super) struct LiveShard {
+    /// Its master when one was last seen.
+    pub(super) master: Member,
+    /// The name under which Sentinels monitor it.
+    pub(super) monitor: Option<String>,
+    /// In a cluster, the slot of all its keys.
+    pub(super) slot: Option<u16>,
+    /// The start of all its keys.
+    pub(super) prefix: String,
+    before: Ledger,
+    pub(super) writer: Writer,
+}
+
+impl Run {
+    /// Makes a shard of each ready and writable master.
+    pub(super) async fn find_shards(&mut self, view: &View) -> Result {
+        for (master, redis) in view.masters().filter(|(member, redis)| member.ready && redis.refuses.is_none()) {
+            let mut prefix = format!("{}redis-conformance:", self.deployment.server(master)?.access.key_prefix());
+            let mut slot = None;
+            if !redis.cluster.is_empty() {
+                let tagged = (0..1_000_000).map(|tag| format!("{prefix}{{{tag}}}:")).find(|key| redis.owns(slot_of(key)));
+                prefix = tagged.ok_or_else(|| Error::Untested(format!("the ACL allows no key in the slots of {}", master.pod)))?;
+                slot = Some(slot_of(&prefix));
+            }
+            let shard = self.describe(master).await?;
+            let number = |name: &str, default| shard.config.get(name).cloned().or_else(|| self.declared(master, name)).and_then(|value| value.parse().ok()).unwrap_or(default);
+            let down_after = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max().unwrap_or(0);
+            let detection = if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
+            (self.timeouts.detection, self.timeouts.replication) = (detection, number("repl-timeout", 60) * 1000);
+            let monitor = view.monitors().find(|(_, monitor)| monitor.names(master)).map(|(_, monitor)| monitor.name.clone());
+            let (before, writer) = Default::default();
+            self.shards.get_mut().push(LiveShard { master: master.clone(), monitor, slot, prefix, before, writer });
+            self.observation.get_mut().shards.push(shard);
+        }
+        Ok(())
+    }
+
+    /// A setting as the manifests have it, for a Redis that does not offer `CONFIG`.
+    fn declared(&self, member: &Member, name: &str) -> Option<String> {
+        let id = &self.deployment.server(member).ok()?.role.id;
+        let redis = self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
+        match name {
+            "dir" => Some(redis.data.dir.clone()),
+            "save" => redis.server.config.saves().first().map(|(seconds, changes)| format!("{seconds} {changes}")),
+            _ => redis.server.config.value(name).map(str::to_lowercase),
+        }
+    }
+
+    async fn describe(&self, master: &Member) -> Result<Shard> {
+        let (client, endpoint) = (&self.deployment.client, self.deployment.endpoint(master)?);
+        let mut config: BTreeMap<String, String> = replies::pairs(replies::items(&client.command(&endpoint, &["CONFIG", "GET", "*"]).await?));
+        for (_, value) in config.iter_mut().filter(|(name, value)| (name.ends_with("pass") || name.ends_with("auth")) && !value.is_empty()) {
+            self.plan.redactor.secret(value.as_str());
+            *value = "set".into();
+        }
+        let setting = |name: &str| config.get(name).cloned().or_else(|| self.declared(master, name)).unwrap_or_default();
+        let persistence = Persistence::of(&self.deployment.pod(master).typed.spec.clone().unwrap_or_default(), &master.container, setting);
+        let info = client.command(&endpoint, &["INFO", "server"]).await?.text();
+        let config_file = info.and_then(|info| replies::field(&info, "config_file").map(Into::into));
+        Ok(Shard { pod: master.pod.clone(), persistence, config, config_file, ..Shard::default() })
+    }
+
+    /// The files in a shard's data directory; `None` if the container has no shell.
+    async fn files(&self, index: usize, member: &Member) -> Option<Vec<String>> {
+        let directory = self.observation.borrow().shards[index].persistence.directory.clone();
+        let script = r#"cd "$0" || exit; for f in * */*.aof* */*.rdb; do if [ -f "$f" ]; then echo "$f"; fi; done"#;
+        let listed = self.deployment.target.exec(&self.deployment.container(member), &["sh", "-c", script, &directory], b"").await;
+        let output = listed.inspect_err(|error| tracing::debug!(%error, "the data files cannot be listed")).ok()?;
+        (output.code == 0).then(|| String::from_utf8_lossy(&output.stdout).lines().take(100).map(Into::into).collect())
+    }
+
+    /// The current master of each shard, where it has one.
+    pub(super) fn masters(&self, view: &View) -> Vec<Option<Member>> {
+        let mut shards = self.shards.borrow_mut();
+        let mut taken: Vec<String> = self.observation.borrow().before.view.members.iter().map(|member| member.pod.clone()).collect();
+        taken.extend(shards.iter().map(|shard| shard.master.pod.clone()));
+        let master_of = |shard: &mut LiveShard| {
+            let masters = || view.masters().map(|(member, _)| member);
+            let is_named = |member: &&Member| view.monitors().any(|(_, monitor)| Some(&monitor.name) == shard.monitor.as_ref() && monitor.names(member));
+            let master = if shard.slot.is_some() || self.expected.masters == Some(1) {
+                view.master(shard.slot)
+            } else if let Some(named) = masters().filter(is_named).max_by_key(|member| view.votes(member)).filter(|_| self.deployment.monitored.len() > 1) {
+                Some(named)
+            } else if view.members.iter().any(|member| member.pod == shard.master.pod) {
+                masters().find(|member| member.pod == shard.master.pod)
+            } else {
+                // The pods of a Deployment are replaced under new names.
+                masters().find(|member| member.workload == shard.master.workload && !taken.contains(&member.pod))
+            }?;
+            taken.push(master.pod.clone());
+            shard.master = master.clone();
+            Some(master.clone())
+        };
+        shards.iter_mut().map(master_of).collect()
+    }
+
+    /// Stops testing the independent masters that a fault of this node does not touch.
+    pub(super) fn keep_shards_on(&self, node: &str) {
+        let (mut shards, mut observation) = (self.shards.borrow_mut(), self.observation.borrow_mut());
+        if observation.topology == Topology::Independent {
+            let mut is_there = shards.iter().map(|shard| shard.master.node == node);
+            observation.shards.retain(|_| is_there.next() == Some(true));
+            shards.retain(|shard| shard.master.node == node);
+        }
+    }
+
+    /// Writes strings and streams to each master, and waits until its replicas and its append-only file have them.
+    pub(crate) async fn write(&self) -> Result<Ledger> {
+        let (client, mut all) = (&self.deployment.client, Ledger::default());
+        for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
+            let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
+            let (endpoint, keys) = (self.deployment.endpoint(&master)?, format!("{}{{}}", self.shards.borrow()[index].prefix));
+            let workload = Workload { places: vec![Place::new(0, keys)], kind: Kind::Mixed, limits: Limits::PATIENT, ..Workload::default() };
+            let ledger = client.write(&endpoint, workload.count(WRITES)).await?.finished().await?;
+            if let Some(outage) = ledger.outage() {
+                let failed = outage.refused + outage.unknown;
+                return Err(Error::Untested(format!("{failed} of {WRITES} writes failed before anything was broken: {}", outage.reason)));
+            }
+            let (until, mut written) = (self.deployment.now_ms() + 2 * self.timeouts.slack, None);
+            self.watch(async |view| {
+                let info = client.command(&endpoint, &["INFO", "persistence"]).await?.text().unwrap_or_default();
+                let is_flushed = replies::field(&info, "aof_buffer_length").is_none_or(|bytes| bytes == "0");
+                let is_copied = view.masters().find(|(member, _)| member.uid == master.uid).is_some_and(|(member, redis)| {
+                    let offset = *written.get_or_insert(redis.offset);
+                    view.replicas_of(member).all(|(_, replica)| replica.offset >= offset)
+                });
+                match (is_flushed && is_copied, view.at_ms < until) {
+                    (true, _) => Ok(Poll::Ready(())),
+                    (false, true) => Ok(self.awaiting("the writes to reach the replicas and the append-only file", until)),
+                    (false, false) => Err(Error::Undecided(format!("{} did not pass the writes on to its disk and replicas: {view}", master.pod))),
+                }
+            })
+            .await?;
+            let files = self.files(index, &master).await;
+            let shard = &mut self.observation.borrow_mut().shards[index];
+            (shard.acknowledged, shard.files_before) = (shard.acknowledged + ledger.acknowledged(), files);
+            all.extend(ledger.clone());
+            self.shards.borrow_mut()[index].before.extend(ledger);
+        }
+        Ok(all)
+    }
+
+    /// Stops the clients and compares their writes with what each master has.
+    pub(super) async fn read_back(&self) -> Result<(Ledger, Comparison)> {
+        let (client, mut all, mut lost) = (&self.deployment.client, Ledger::default(), Comparison::default());
+        self.route.take();
+        for (index, master) in self.masters(&self.view()).into_iter().enumerate() {
+            let writer = std::mem::take(&mut self.shards.borrow_mut()[index].writer);
+            let before = self.shards.borrow()[index].before.clone();
+            let during = writer.stop().await?;
+            let is_readable = |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
+            let mut missed = Vec::new();
+            if let Some(master) = master.filter(is_readable) {
+                let endpoint = self.deployment.endpoint(&master)?;
+                let earlier = client.compare(&before, &endpoint).await?;
+                if during.acknowledged() > 0 {
+                    let in_flight = client.compare(&during, &endpoint).await?;
+                    lost.add_losses(&in_flight);
+                    missed = in_flight.missed_unix_ns;
+                }
+                lost.add_losses(&earlier);
+                let files = self.files(index, &master).await;
+                let shard = &mut self.observation.borrow_mut().shards[index];
+                shard.read_back = Some(ReadBack { pod: master.pod, lost: earlier.lost + earlier.changed, summary: earlier.to_string() });
+                shard.files_after = files;
+            }
+            self.observation.borrow_mut().shards[index].writes = self.summarise(&during, &missed.into_iter().collect());
+            all.extend(during);
+        }
+        Ok((all, lost))
+    }
+}
