@@ -12,6 +12,8 @@ mod entering;
 mod images;
 #[path = "support/libtest.rs"]
 mod libtest;
+#[path = "control/limit_ranges.rs"]
+mod limit_ranges;
 #[path = "control/links.rs"]
 mod links;
 #[path = "control/nodes.rs"]
@@ -69,6 +71,7 @@ fn run(arguments: Vec<OsString>) -> ExitCode {
         links::TESTS,
         policies::TESTS,
         admission::TESTS,
+        limit_ranges::TESTS,
         truth::TESTS,
     ]
     .concat();

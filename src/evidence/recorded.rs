@@ -15,16 +15,44 @@ use serde_json::{Value, json};
 use std::{
     collections::HashMap,
     fmt::Display,
+    io,
+    pin::Pin,
     sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
-use tokio::sync::watch;
+use tokio::{
+    io::{AsyncRead, ReadBuf},
+    sync::watch,
+};
 
 /// Bytes of a command's output that go into the timeline.
 const SHOWN: usize = 4096;
 
 /// Changes objects before they are applied.
 type Prepare = Box<dyn Fn(&[Object]) -> Vec<Object> + Send + Sync>;
+
+/// A log stream that teaches the redactor the secrets in each complete line.
+struct Learning {
+    log: Pin<Box<dyn AsyncRead + Send>>,
+    evidence: Evidence,
+    pending: Vec<u8>,
+}
+
+impl AsyncRead for Learning {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(self.log.as_mut().poll_read(context, buffer))?;
+        let new = &buffer.filled()[before..];
+        self.pending.extend_from_slice(new);
+        if let Some(unfinished) = new.iter().rev().position(|byte| *byte == b'\n').or(new.is_empty().then_some(0)) {
+            let complete = self.pending.len() - unfinished;
+            self.evidence.redactor().learn_from_output(&self.pending[..complete]);
+            self.pending.drain(..complete);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
 
 /// Decorates a target.
 pub struct Recorded<T: ?Sized> {
@@ -248,6 +276,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let of = json!({"container": name(container), "previous": previous});
         self.look("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
         result
+    }
+
+    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.follow_logs(container).await;
+        let noted = result.as_ref().map(|_| ()).map_err(|error| Told(chain(error)));
+        self.note("follow_logs", name(container), began, &noted, nothing);
+        Ok(Box::pin(Learning { log: result?, evidence: self.evidence.clone(), pending: Vec::new() }))
     }
 
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {

@@ -48,6 +48,12 @@ impl Quantity {
         self.nanos.div_euclid(unit.nanos) + i128::from(self.nanos.rem_euclid(unit.nanos) > 0)
     }
 
+    /// The sum of both.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn saturating_add(self, other: Self) -> Self {
+        Self { nanos: self.nanos.saturating_add(other.nanos) }
+    }
+
     /// Whether it is below zero.
     #[must_use]
     pub fn is_negative(self) -> bool {

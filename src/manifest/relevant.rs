@@ -1,5 +1,6 @@
 //! Which objects of a set Redis needs: the workloads that run it or speak to it, what they refer to, and what selects them.
 
+mod namespace;
 mod system;
 
 use super::{ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in, json::text, selector, stand_in::nearly::is_nearly};
@@ -33,6 +34,9 @@ impl ManifestSet {
         let mut needed = Needed::of(self);
         for workload in servers.into_iter().chain(others.map(|id| &id.workload)) {
             needed.workload(workload);
+        }
+        for proxy in roles.proxies(self) {
+            needed.workload(&proxy.id.workload);
         }
         let jobs = self.workloads().filter(|job| namespaces.contains(job.object.namespace()) && sets_redis_up(job));
         for job in jobs {
@@ -225,7 +229,7 @@ impl<'s> Needed<'s> {
 }
 
 /// Whether a Service leads to pods of the workload, or to one of them by its name.
-fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
+pub(super) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
     let Some(mut wanted) = service.at("/spec/selector").and_then(Value::as_object).cloned() else { return false };
     if let Some(pod) = wanted.remove("statefulset.kubernetes.io/pod-name") {
         let set = pod.as_str().and_then(|pod| pod.rsplit_once('-')).map(|(set, _)| set);

@@ -40,8 +40,9 @@ impl Persistence {
         let directory = setting("dir");
         let containers = pod.containers.iter().filter(|candidate| candidate.name == container);
         let mounts: Vec<&VolumeMount> = containers.flat_map(|container| container.volume_mounts.iter().flatten()).collect();
-        let storage_of =
-            |mount: &VolumeMount| pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).map_or(Storage::OtherVolume, storage);
+        let storage_of = |mount: &VolumeMount| {
+            pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).map_or(Storage::OtherVolume, storage)
+        };
         let above = mounts.iter().filter(|mount| Path::new(&directory).starts_with(&mount.mount_path));
         let innermost = above.max_by_key(|mount| Path::new(&mount.mount_path).components().count());
         let storage = match innermost {

@@ -109,14 +109,26 @@ pub(crate) enum SymptomKind {
     /// It still had this problem when its timeouts were over.
     NotRecovered(Problem),
     /// Writes made before the event are missing.
-    Lost { shard: usize },
+    Lost {
+        shard: usize,
+    },
     /// Only writes made during the event are missing. `two_masters`: another Redis accepted writes at the same time.
-    LostInFlight { shard: usize, two_masters: bool },
+    LostInFlight {
+        shard: usize,
+        two_masters: bool,
+    },
     /// The master stayed away and no replica was promoted.
-    NotPromoted { fault: usize },
+    NotPromoted {
+        fault: usize,
+    },
     /// A replica was promoted, but the Sentinel of `pod` counts so many dead Sentinels that it could not have won the vote.
-    NoMajority { fault: usize, pod: String },
+    NoMajority {
+        fault: usize,
+        pod: String,
+    },
     /// A Service leads writers to replicas.
-    ReadOnlyService { sample: usize },
+    ReadOnlyService {
+        sample: usize,
+    },
     StuckRollout,
 }

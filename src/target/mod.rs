@@ -245,6 +245,13 @@ pub trait Target: Send + Sync {
     /// What the container wrote to standard output and error, of the running or of the previous instance.
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError>;
 
+    /// The log of the running instance from its start, as `kubectl logs -f` streams it. It ends with the instance's last line, even if
+    /// the pod is deleted meanwhile. [`TargetError::Missing`] if the container is not running.
+    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        let reason = format!("it cannot stream the log of {container}");
+        Err(Unsupported { capability: Capability::Field("follow-logs".into()), reason }.into())
+    }
+
     /// The container's main process as it is now.
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError>;
 

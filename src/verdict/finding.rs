@@ -1,7 +1,6 @@
 //! A finding: one cause, with its evidence, the line to edit and the fix.
 
 pub use crate::survival::Severity;
-
 use crate::{manifest::Place, survival::Event};
 use serde::{Deserialize, Serialize};
 

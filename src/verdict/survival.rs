@@ -1,9 +1,8 @@
 //! What becomes of a Redis' acknowledged writes at each event, and why.
 
-pub use crate::survival::{Event, Failover, Fate, InFlight};
-
 use super::{ScenarioResult, Verdict, finding::Finding};
 use crate::manifest::Place;
+pub use crate::survival::{Event, Failover, Fate, InFlight};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 

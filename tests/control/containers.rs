@@ -8,6 +8,7 @@ use redis_conformance::{
 };
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
+use tokio::io::AsyncReadExt as _;
 
 crate::tests![
     the_official_image_runs_as_redis_in_its_data_directory,
@@ -26,6 +27,8 @@ crate::tests![
     a_sidecar_runs_from_before_to_after_the_others,
     hooks_run_after_the_start_and_before_the_end,
     logs_are_of_the_running_and_of_the_previous_instance,
+    a_followed_log_is_complete_after_a_forced_deletion,
+    a_frozen_container_that_failed_its_probe_dies_soon_after_a_forced_deletion,
     a_program_that_is_missing_is_a_start_error,
     a_client_pod_that_cannot_start_is_not_waited_for,
     a_container_without_a_program_is_listed_and_left_out,
@@ -308,6 +311,33 @@ async fn logs_are_of_the_running_and_of_the_previous_instance() -> Result<()> {
     ensure!(String::from_utf8(scene.logs(&of("redis", "redis"), true).await?)? == "begun\nended\n");
     let state = scene.object("Pod", "redis").await?["status"]["containerStatuses"][0]["lastState"]["terminated"].clone();
     ensure!(state["exitCode"] == 1 && state["reason"] == "Error", "{state}");
+    scene.end().await
+}
+
+async fn a_followed_log_is_complete_after_a_forced_deletion() -> Result<()> {
+    let scene = Scene::new().await?;
+    let script = "trap 'printf ended; exit' TERM; echo begun; while true; do sleep 0.05; done";
+    scene.put(&[bare("redis", json!({ "command": ["sh", "-c", script] }))]).await?;
+    scene.ready_pod("redis").await?;
+    let mut stream = scene.follow_logs(&of("redis", "redis")).await?;
+    let mut log = vec![0; "begun".len()];
+    stream.read_exact(&mut log).await?;
+    scene.delete(&key("Pod", "redis"), Some(Duration::ZERO)).await?;
+    stream.read_to_end(&mut log).await?;
+    ensure!(log == b"begun\nended", "{log:?}");
+    scene.end().await
+}
+
+async fn a_frozen_container_that_failed_its_probe_dies_soon_after_a_forced_deletion() -> Result<()> {
+    let scene = Scene::new().await?;
+    let probe = json!({ "exec": { "command": ["redis-cli", "ping"] }, "periodSeconds": 1, "terminationGracePeriodSeconds": 100 });
+    scene.put(&[bare("redis", json!({ "livenessProbe": probe }))]).await?;
+    scene.ready_pod("redis").await?;
+    let mut stream = scene.follow_logs(&of("redis", "redis")).await?;
+    scene.freeze(&of("redis", "redis")).await?;
+    scene.told("redis", "Killing", "failed liveness probe").await?;
+    scene.delete(&key("Pod", "redis"), Some(Duration::ZERO)).await?;
+    tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut Vec::new())).await??;
     scene.end().await
 }
 

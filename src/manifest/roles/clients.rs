@@ -103,7 +103,7 @@ fn named(text: &str, bare: bool) -> Vec<Named> {
 }
 
 /// Whether a name leads to a Service, from a namespace: `redis`, `redis.ns`, `redis.ns.svc.cluster.local`, `redis-0.redis.ns.svc`.
-fn leads_to(host: &str, service: &ServicePort, from: &str) -> bool {
+pub(super) fn leads_to(host: &str, service: &ServicePort, from: &str) -> bool {
     let host = host.trim_end_matches('.');
     let host = host.strip_suffix(".cluster.local").unwrap_or(host);
     let host = host.strip_suffix(".svc").unwrap_or(host);

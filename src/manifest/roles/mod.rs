@@ -8,6 +8,7 @@ mod disk;
 mod environment;
 mod mounted;
 mod program;
+mod proxy;
 mod redis;
 mod script;
 mod sources;
@@ -22,6 +23,7 @@ use disk::{Disk, Written};
 pub use environment::Variable;
 use mounted::File;
 use program::{Runs, Start};
+pub(crate) use proxy::Proxy;
 use sources::Sources;
 pub use tls::Tls;
 

@@ -110,7 +110,9 @@ impl World {
                 fault::lose_node(target.as_ref(), &node, NODE_MONITOR).await?;
                 self.stage.are_taken_out_of_service(target.as_ref(), &pods).await?;
             }
-            Event::Failover | Event::MasterIsolated | Event::AllPodsDeleted => return Err(Failure::skipped("failover is part of the documents about Sentinel")),
+            Event::Failover | Event::MasterIsolated | Event::AllPodsDeleted => {
+                return Err(Failure::skipped("failover is part of the documents about Sentinel"));
+            }
         }
         Ok(())
     }
@@ -127,7 +129,9 @@ impl World {
             Event::NodeRebooted | Event::NodeLost => Err(Failure::broken(
                 "in a feature of your own, say: When the node that runs Redis is lost, and: When the lost node comes back",
             )),
-            Event::Failover | Event::MasterIsolated | Event::AllPodsDeleted => Err(Failure::broken("in a feature of your own, say: When the master's container is killed")),
+            Event::Failover | Event::MasterIsolated | Event::AllPodsDeleted => {
+                Err(Failure::broken("in a feature of your own, say: When the master's container is killed"))
+            }
         }
     }
 

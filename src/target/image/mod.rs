@@ -6,6 +6,7 @@ mod compat;
 mod entrypoint;
 mod exporter;
 mod grep;
+mod haproxy;
 mod multicall;
 mod node;
 mod postgres;
@@ -192,6 +193,9 @@ impl Programs {
         if shell::is_shell(&reference) && self.chosen_for(&reference).is_none() {
             return Some(format!("{image}: the shell and the tools of this machine run in its place{because}"));
         }
+        if haproxy::is_haproxy(&reference) && self.chosen_for(&reference).is_none() {
+            return haproxy::program().map(|_| format!("{image}: the HAProxy of this machine runs in its place{because}"));
+        }
         let redis = self.redis_for(&reference)?.ok()?;
         let is_same =
             redis.is(reference.tag.as_deref().unwrap_or_default()) && (Self::is_redis(image) || self.chosen_for(&reference).is_some());
@@ -222,6 +226,7 @@ impl Programs {
         Self::is_redis(image)
             || is_valkey
             || exporter::is_exporter(&reference)
+            || haproxy::is_haproxy(&reference)
             || postgres::is_postgres(&reference)
             || shell::is_shell(&reference)
     }
@@ -265,6 +270,9 @@ impl Programs {
         }
         if exporter::is_exporter(&reference) {
             return exporter::exporter(image, which::which(exporter::PROGRAM).ok());
+        }
+        if haproxy::is_haproxy(&reference) {
+            return haproxy::haproxy(image, haproxy::program());
         }
         if postgres::is_postgres(&reference) {
             return postgres::postgres(image);

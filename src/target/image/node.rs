@@ -1,6 +1,6 @@
 //! The image of a machine for runs in Docker: this program with all the programs of this machine that a run starts.
 
-use super::{Image, base, postgres::postgres, redis::Redis};
+use super::{Image, base, haproxy, postgres::postgres, redis::Redis};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -32,6 +32,7 @@ pub(super) fn node(own: &Path, servers: &[Redis]) -> Image {
     let redis = servers.iter().flat_map(|redis| redis.others.values().chain([&redis.server]));
     let mut programs: BTreeMap<String, PathBuf> = redis.map(|path| (path.display().to_string(), path.clone())).chain(found).collect();
     programs.insert("/usr/bin/redis-conformance".into(), own.to_owned());
+    programs.extend(haproxy::program().map(|path| ("/usr/bin/haproxy".to_owned(), path)));
     let mut image = Image { programs, entrypoint: vec!["redis-conformance".into()], directory: "/work".into(), ..base() };
     // Without it, promises about tenants are not proven in the container either.
     if let Ok(postgres) = postgres("postgres") {

@@ -7,7 +7,7 @@ use crate::{
     wait::at_most,
 };
 use anyhow::anyhow;
-use futures::{AsyncBufReadExt as _, TryStreamExt as _, future::OptionFuture};
+use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _, future::OptionFuture};
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::Status};
 use kube::{
     Api,
@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf};
-use tokio_util::sync::WaitForCancellationFutureOwned;
+use tokio_util::{io::StreamReader, sync::WaitForCancellationFutureOwned};
 
 /// A command that takes longer hangs: it reaches a frozen process, or a node that is gone.
 const LONGEST: Duration = Duration::from_secs(180);
@@ -104,6 +104,27 @@ impl Scenario {
             }
             Err(error) => Err(broken(format!("reading the log of {container}"), error)),
         }
+    }
+
+    /// Streams the log of a running container. The kubelet keeps the file open, so deleting the pod does not cut the stream short.
+    pub(super) async fn stream_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        self.status(container).await?;
+        let parameters = LogParams { container: Some(container.container.clone()), follow: true, ..LogParams::default() };
+        let log = match self.pods(container)?.log_stream(&container.pod, &parameters).await {
+            Ok(log) => log,
+            Err(kube::Error::Api(status)) if status.code == 400 || status.is_not_found() => {
+                return Err(TargetError::Missing(status.message.clone()));
+            }
+            Err(error) => return Err(broken(format!("following the log of {container}"), error)),
+        };
+        let log: Pin<Box<dyn futures::AsyncBufRead + Send>> = Box::pin(log);
+        let lines = futures::stream::try_unfold(log, |mut log| async move {
+            let mut line = Vec::new();
+            let count = log.read_until(b'\n', &mut line).await?;
+            Ok::<_, io::Error>((count > 0).then_some((io::Cursor::new(line), log)))
+        });
+        let cut = self.held().power_cut.clone().cancelled_owned();
+        Ok(Box::pin(StreamReader::new(lines.take_until(cut).fuse())))
     }
 
     /// Listens to a container until it ends: a kubelet may have forgotten the log of an ended one before anybody asks for it.

@@ -28,10 +28,14 @@ use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
+    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     time::{Duration, SystemTime},
 };
-use tokio::sync::{self, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, watch};
+use tokio::{
+    io::AsyncRead,
+    sync::{self, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, watch},
+};
 use tokio_util::sync::CancellationToken;
 
 /// A scenario on a cluster.
@@ -250,6 +254,10 @@ impl Target for Scenario {
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
         self.read_logs(container, previous).await
+    }
+
+    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        self.stream_logs(container).await
     }
 
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {

@@ -1,6 +1,7 @@
 //! Refuses objects and changes in the API server's words: what an object must be stands in `src/manifest/refusal/`, what may change in `change`.
 
 mod change;
+pub(super) mod limit_range;
 
 use super::store::Refusal;
 use crate::manifest::{self, Object, Place};

@@ -31,10 +31,10 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
         }
         judge(cluster, objects, object, &mut applied)?;
     }
-    // Namespaces first: everything else may be in any order, as on a cluster.
-    let (first, rest): (Vec<_>, Vec<_>) = objects.iter().partition(|object| object.json["kind"] == "Namespace");
-    let is_known = |object: &&Object| kinds::of(&object.json).is_some();
-    for object in first.into_iter().chain(rest).filter(is_known) {
+    // Namespaces first, then their LimitRanges: everything else may be in any order, as on a cluster.
+    let mut known: Vec<&Object> = objects.iter().filter(|object| kinds::of(&object.json).is_some()).collect();
+    known.sort_by_key(|object| (object.kind() != "Namespace", object.kind() != "LimitRange"));
+    for object in known {
         put(cluster, &object.json).map_err(|refusal| refused(object, refusal))?;
     }
     applied.without_program.sort();
@@ -55,22 +55,17 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
             let runs = |template: &Value| {
                 list(template, "/spec/containers").iter().any(|container| cluster.options.programs.image(text(container, "/image")).is_ok())
             };
-            let scales = kind == "HorizontalPodAutoscaler";
             let target = &object.json["spec"]["scaleTargetRef"];
             let live = cluster.store.all();
             let others = all.iter().map(|object| &object.json).chain(live.iter().map(|object| &**object));
             let hit = others.filter(|other| text(other, "/metadata/namespace") == object.namespace()).find(|other| {
                 let pointer = fields::pod_spec(text(other, "/kind")).and_then(|pointer| pointer.strip_suffix("/spec"));
                 pointer.and_then(|pointer| other.pointer(pointer)).is_some_and(runs)
-                    && (!scales || (target["kind"] == other["kind"] && target["name"] == other["metadata"]["name"]))
+                    && target["kind"] == other["kind"]
+                    && target["name"] == other["metadata"]["name"]
             });
             if let Some(other) = hit {
-                let why = if scales {
-                    "nothing is scaled by load here, and it targets"
-                } else {
-                    "limits are not filled in by ranges here, and it applies to"
-                };
-                return refuse(&format!("{why} {}", json::key(other)));
+                return refuse(&format!("nothing is scaled by load here, and it targets {}", json::key(other)));
             }
             "kept, but nothing that runs here is concerned".to_owned()
         }
@@ -206,6 +201,9 @@ pub(super) fn change(cluster: &Cluster, live: &Value, mut changed: Value) -> Res
     defaults::fill(&mut changed);
     admission::check_new(&changed)?;
     admission::check_change(live, &changed, &cluster.store)?;
+    if changed["kind"] == "PersistentVolumeClaim" && changed["spec"] != live["spec"] {
+        admission::limit_range::check(&cluster.store, &changed)?;
+    }
     if changed["kind"] == "Service" {
         addresses::assign(&cluster.store, &mut changed)?;
     }

@@ -44,6 +44,7 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("CronJob", "batch/v1", Kept("its jobs are not started")),
     ("PodDisruptionBudget", "policy/v1", Served),
     ("NetworkPolicy", "networking.k8s.io/v1", Served),
+    ("LimitRange", "v1", Served),
     ("ResourceQuota", "v1", Kept("quotas are not counted")),
     ("Ingress", "networking.k8s.io/v1", OUTSIDE),
     ("IngressClass", "networking.k8s.io/v1", OUTSIDE),
@@ -66,7 +67,6 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("AppProject", "", Kept("nobody here delivers what it points to")),
     ("CustomResourceDefinition", "apiextensions.k8s.io/v1", Kept("its objects are not known here")),
     ("HorizontalPodAutoscaler", "", Judged),
-    ("LimitRange", "v1", Judged),
 ];
 
 /// What becomes of an object; `None` for one of a kind that is not known, or that only shares its name with one, as Knative's `Service`.

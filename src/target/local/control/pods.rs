@@ -1,7 +1,9 @@
 //! Makes, judges and deletes pods: what several controllers need of them.
 
 use super::{
+    admission::{self, limit_range},
     clock,
+    cluster::OBSERVER,
     json::{self, default, entry, holds, key_of, list, list_mut, number, text},
     random,
     store::{Refusal, Store},
@@ -75,7 +77,7 @@ pub(super) fn generated_name(owner: &Value) -> String {
     format!("{base}-{}", random::suffix())
 }
 
-/// Lets the pod in as the API server does: with its service account and default tolerations.
+/// Lets the pod in as the API server does: with its service account, default resources and default tolerations.
 pub(super) fn create(store: &Store, mut pod: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
     let (namespace, name) = (text(&pod, "/metadata/namespace").to_owned(), text(&pod, "/metadata/name").to_owned());
     super::defaults::fill(&mut pod);
@@ -87,7 +89,15 @@ pub(super) fn create(store: &Store, mut pod: Value, toleration: Duration) -> Res
             "pods {name:?} is forbidden: error looking up service account {namespace}/{account}: serviceaccount {account:?} not found"
         )));
     }
-    super::admission::check_new(&pod)?;
+    // Our client pods are not part of what is tested.
+    let is_limited = text(&pod, "/spec/nodeName") != OBSERVER;
+    if is_limited {
+        limit_range::fill(store, &mut pod)?;
+    }
+    admission::check_new(&pod)?;
+    if is_limited {
+        limit_range::check(store, &pod)?;
+    }
     for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
         let taint = json!({ "key": key, "effect": "NoExecute" });
         if super::taint::tolerates(&pod, &taint).is_none() {

@@ -25,8 +25,8 @@ use crate::{
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use std::{io, sync::Arc, time::Duration};
-use tokio::sync::watch;
+use std::{io, pin::Pin, sync::Arc, time::Duration};
+use tokio::{io::AsyncRead, sync::watch};
 
 /// A pod is started within milliseconds; more is a machine that does not come to anything.
 const CLIENT_LIMIT: Duration = Duration::from_secs(60);
@@ -160,6 +160,11 @@ impl Target for LocalTarget {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             other => other.map_err(|error| TargetError::broken(format!("reading {}", log.display()), error)),
         }
+    }
+
+    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        let log = self.running(container)?.follow_log().await;
+        log.map_err(|error| TargetError::broken(format!("following the log of {container}"), error))
     }
 
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {

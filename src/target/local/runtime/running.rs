@@ -15,6 +15,7 @@ use std::{
     fs, io,
     os::{fd::OwnedFd, unix::process::ExitStatusExt},
     path::{Path, PathBuf},
+    pin::Pin,
     process::Stdio,
     sync::{
         Arc,
@@ -23,7 +24,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncRead, AsyncReadExt},
     process::{Child, Command},
     sync::{RwLock, watch},
     task::JoinHandle,
@@ -84,6 +85,8 @@ pub(super) struct Inner {
     /// Held by whoever starts a process in the container, and alone by who stops all of them: one that is stopped between fork and
     /// exec would never tell its parent that it has begun.
     pub(super) starting: RwLock<()>,
+    /// Changes when the log grows, and closes when it is complete.
+    logged: watch::Receiver<()>,
     started: SystemTime,
     start_ticks: u64,
     exit: watch::Receiver<Option<Exit>>,
@@ -165,7 +168,7 @@ async fn begin(
             Ok((child, started))
         })
         .await?;
-    let pump = log::pump(OwnedFd::from(output), &log)?;
+    let (pump, logged) = log::pump(OwnedFd::from(output), &log)?;
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).ok_or_else(|| io::Error::other("the process has no PID"))?;
     let mut answer = Vec::new();
     if let Some(mut stdout) = child.stdout.take() {
@@ -189,6 +192,7 @@ async fn begin(
         log,
         joined: AtomicU64::new(0),
         starting: RwLock::new(()),
+        logged,
         started,
         start_ticks,
         exit: follow(child, pump, cgroup.clone()),
@@ -255,6 +259,11 @@ impl Running {
     #[must_use]
     pub fn start_ticks(&self) -> u64 {
         self.inner.start_ticks
+    }
+
+    /// Streams its log from the start until it has ended.
+    pub(crate) async fn follow_log(&self) -> io::Result<Pin<Box<dyn AsyncRead + Send>>> {
+        log::follow(&self.inner.log, self.inner.logged.clone()).await
     }
 
     /// How it ended, if it has.

@@ -25,6 +25,7 @@ const SOURCE: &str = "persistentvolume-controller";
 pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Value>, Refusal> {
     defaults::fill(&mut claim);
     admission::check_new(&claim)?;
+    admission::limit_range::check(store, &claim)?;
     if claim["metadata"]["labels"].is_null()
         && let Some(metadata) = claim["metadata"].as_object_mut()
     {

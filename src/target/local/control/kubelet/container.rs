@@ -198,7 +198,7 @@ impl Worker {
                     self.tell(Level::Normal, "Killing", &format!("Container {name} failed {kind} probe, will be restarted"));
                     let own = number(probe, "/terminationGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
                     let grace = own.unwrap_or_else(|| self.grace()).max(LEAST_GRACE);
-                    self.end(spec, running, Instant::now() + grace, None).await
+                    self.end(spec, running, Instant::now() + grace, Some(stop)).await
                 }
                 deadline = stopped(stop) => {
                     self.tell(Level::Normal, "Killing", &format!("Stopping container {name}"));
