@@ -53,6 +53,12 @@ fn words_of(errors: &str) -> String {
             .collect::<Vec<_>>()
             .join("\n");
     }
+    // Helm 4 gives the reason for a template error on the following lines.
+    if let Some((_, rest)) = errors.split_once("Error: ")
+        && rest.contains("\n  executing ")
+    {
+        return rest.lines().map(str::trim).take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
+    }
     let bare = line.strip_prefix("error:").or_else(|| line.strip_prefix("Error:")).unwrap_or(errors).trim();
     if bare.is_empty() { "it failed without a word".to_owned() } else { bare.to_owned() }
 }
@@ -69,6 +75,7 @@ mod tests {
         assert_eq!(words_of("error: no such file\n"), "no such file");
         assert_eq!(words_of("something\nelse"), "something\nelse");
         assert_eq!(words_of("E1222 09:40:01.1 7 run.go:72] \"command failed\" err=<\n\tone\n\ttwo\n >\n"), "one\ntwo");
+        assert_eq!(words_of("Error: a:4\n  executing a:\n    nil pointer\n\nUse --debug"), "a:4 executing a: nil pointer");
         assert_eq!(words_of(""), "it failed without a word");
     }
 }
