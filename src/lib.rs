@@ -27,6 +27,7 @@ pub mod monitoring;
 pub mod redact;
 #[doc(hidden)]
 pub mod report;
+mod rules;
 #[doc(hidden)]
 pub mod run;
 #[doc(hidden)]

@@ -27,6 +27,8 @@ const SERVICE: &str = "com.docker.compose.service";
 /// The annotation of a Redis whose data is on no volume in Docker: `restart` keeps it, and a new container has none.
 const IN_CONTAINER: &str = "redis-conformance.io/data-in-container";
 
+/// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of the Deployment stands for it.
+const NO_RESTART: &str = "/restart";
 /// Where a Compose file is looked for, in the order of Docker Compose.
 const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
@@ -171,7 +173,10 @@ impl Project {
             let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");
             set.remarks.push((place("network_mode", ""), words));
         }
-        if !matches!(text(service, "/restart"), "always" | "unless-stopped") {
+        let by_deploy =
+            service.pointer("/deploy/restart_policy").is_some_and(|policy| matches!(text(policy, "/condition"), "any" | "always"));
+        if !by_deploy && !matches!(text(service, "/restart"), "always" | "unless-stopped") {
+            object.places.insert(NO_RESTART.to_owned(), place("restart", ""));
             let words = format!("after a reboot of the host {name} stays down until `docker compose up`: set `restart: unless-stopped`");
             set.remarks.push((place("restart", ""), words));
         }
@@ -184,6 +189,11 @@ impl Object {
     #[must_use]
     pub fn is_of_compose(&self) -> bool {
         self.at(&format!("/metadata/labels/{SERVICE}")).is_some()
+    }
+
+    /// Where a Redis of a Compose file lacks a restart policy that covers a reboot.
+    pub(crate) fn missing_restart_policy(&self) -> Option<Place> {
+        self.places.get(NO_RESTART).cloned()
     }
 
     /// Whether it is a Redis of a Compose file that keeps its data in the container itself.

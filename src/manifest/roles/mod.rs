@@ -260,4 +260,9 @@ impl ManifestSet {
     pub fn environment(&self, container: &Container<'_>) -> Vec<Variable> {
         environment::variables(&Sources::of(self), container)
     }
+
+    /// The files of ConfigMaps and Secrets that a container sees.
+    pub(crate) fn mounted_files(&self, container: &Container<'_>) -> Vec<File> {
+        mounted::files(&Sources::of(self), container)
+    }
 }

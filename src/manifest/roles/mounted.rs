@@ -6,11 +6,11 @@ use serde_json::Value;
 
 /// A file that a volume brings into a container.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct File {
-    pub(super) path: String,
-    pub(super) content: String,
+pub(crate) struct File {
+    pub(crate) path: String,
+    pub(crate) content: String,
     /// Where its first line stands, less one line: line n of the content is this line plus n. The column is unknown.
-    pub(super) place: Place,
+    pub(crate) place: Place,
     pub(super) from: Option<ObjectKey>,
 }
 

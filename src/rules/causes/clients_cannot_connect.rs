@@ -1,0 +1,25 @@
+//! Redis is healthy and clients cannot write to it.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::view::ProblemKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "clients-cannot-connect",
+    explanation: "The pods answer, but not by the route that clients use. The finding quotes the error.",
+    fix: "Check the Service's selector and `targetPort`, the announced addresses and the network policies.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
+    let route = &context.observation.route;
+    let explanation =
+        context.explain(format!("Redis is running, but not reachable for writes through {route}")).quote(problem.text.as_str());
+    Some(match route.strip_prefix("Service ").and_then(|name| context.facts.service(name)) {
+        Some(service) => explanation.about(service, "/spec"),
+        None => explanation,
+    })
+}

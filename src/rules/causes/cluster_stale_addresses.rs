@@ -1,0 +1,32 @@
+//! Cluster nodes look for each other at old addresses.
+
+use crate::rules::{Rule, context::Context, explanation::Explanation};
+
+pub(super) const RULE: Rule = Rule {
+    id: "cluster-stale-addresses",
+    explanation: "`nodes.conf` stores IP addresses. When all pods get new ones at once, no node finds another and the cluster answers \
+        `CLUSTERDOWN`.",
+    fix: "Run `CLUSTER MEET` with the peers' current addresses at each start, or announce a stable address for each pod.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if !context.is_cluster_broken() {
+        return None;
+    }
+    let view = context.view();
+    let moved = |id: &str, ip: &str| {
+        context.observation.before.view.members.iter().any(|old| old.ip == ip)
+            && view.redis().any(|(member, redis)| member.ip != ip && redis.myself().is_some_and(|node| node.id == id))
+    };
+    let (member, node) = view.redis().find_map(|(member, redis)| {
+        Some((member, redis.cluster.iter().find(|node| !node.flags.contains("myself") && moved(&node.id, &node.ip))?))
+    })?;
+    let explanation = context.explain("the cluster does not form again: the pods have new addresses and nodes.conf has the old ones");
+    let explanation =
+        Explanation { evidence: vec![format!("{} looks for node {} at {} ({})", member.pod, node.id, node.ip, node.flags)], ..explanation };
+    Some(
+        explanation.at(context.setting("cluster-config-file").or_else(|| context.setting("cluster-enabled"))).quote(context.cluster_down()),
+    )
+}

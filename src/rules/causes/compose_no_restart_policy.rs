@@ -1,0 +1,23 @@
+//! Docker does not start the service after a reboot.
+
+use crate::{
+    manifest::Object,
+    rules::{Facts, Rule, explanation::Explanation},
+    survival::Event,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "compose-no-restart-policy",
+    explanation: "After a reboot Docker starts only containers with `restart: always` or `unless-stopped`. The test starts Redis \
+        anyway, to check its data.",
+    fix: "Set `restart: unless-stopped`.",
+    predict,
+    ..Rule::UNKNOWN
+};
+
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let server = &facts.redis.server;
+    let Some(place) = facts.set.get(&server.id.workload).and_then(Object::missing_restart_policy) else { return Vec::new() };
+    let why = "Redis would stay down after a reboot of the host: the service has no restart policy that starts it again";
+    vec![Explanation { event: Some(Event::NodeRebooted), ..Explanation::new(server, why).at(place) }]
+}

@@ -1,0 +1,41 @@
+//! A data file is gone at the next start.
+
+use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+
+pub(super) const RULE: Rule = Rule {
+    id: "data-file-removed",
+    explanation: "Redis wrote its data, and the next process found no file to load. Usually an init container or a start script removes \
+        it.",
+    fix: "Keep the data files between runs: do not remove or move them at the start.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let shard = context.restarted_shard()?;
+    let log = context.new_log().filter(|log| logs::find(log, &["DB loaded from"]).is_none())?;
+    logs::find(log, &["Server initialized"]).and(logs::find(log, &["Ready to accept"]))?;
+    let name = |setting, default| shard.config.get(setting).map_or(default, String::as_str);
+    let (kind, file, proof) = if shard.persistence.append_only {
+        ("append-only file", name("appendfilename", "appendonly.aof"), logs::find(log, &["Creating AOF base file"]))
+    } else {
+        ("snapshot", name("dbfilename", "dump.rdb"), Some(logs::final_save(context.old_log()?)?))
+    };
+    let listed = |files: &Option<Vec<String>>| files.iter().flatten().any(|path| path.contains(file));
+    let directory = shard.persistence.directory.as_str();
+    let removal = context.facts.lines(context.server()).into_iter().find(|(line, _)| {
+        let words = || line.split([' ', ';', '&', '\'', '"']);
+        let names: &[&str] = if shard.persistence.append_only { &[file, "appendonly", ".aof"] } else { &[file, ".rdb"] };
+        words().any(|word| matches!(word, "rm" | "/bin/rm" | "mv" | "unlink" | "-delete"))
+            && words().any(|word| {
+                logs::has_any(word, names) || word.ends_with("/*") && !word.starts_with("/tmp") || word.trim_end_matches('/') == directory
+            })
+    });
+    let is_gone = if shard.persistence.append_only {
+        proof.is_some() || listed(&shard.files_before) && removal.is_some()
+    } else {
+        removal.is_some() || !listed(&shard.files_after)
+    };
+    let why = format!("Redis wrote the {kind} {file} in {directory}, and it was gone at the next start");
+    is_gone.then(|| context.explain(why).at(removal.map(|(_, place)| place)).quote(proof))
+}

@@ -1,0 +1,44 @@
+//! The volume of the data directory does not outlive the event.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::{events::Destroys, persistence::Storage},
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "data-on-temporary-volume",
+    explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath stays on its node. An anonymous \
+        volume is left behind by `docker compose down`.",
+    fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts empty.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let (shard, old) = (context.restarted_shard()?, context.member()?);
+    let (persistence, workload) = (&shard.persistence, context.facts.workload(context.server())?);
+    let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
+    let destroys = context.observation.event?.spec().destroys;
+    let replaced = destroys == Destroys::Pod || context.view().members.iter().all(|member| member.uid != old.uid);
+    let moved = context
+        .view()
+        .redis()
+        .any(|(member, _)| member.node != old.node && shard.read_back.as_ref().is_some_and(|read| read.pod == member.pod));
+    let kind = match persistence.storage {
+        Storage::HostPath if moved => "a directory of its node (hostPath)",
+        Storage::Memory if replaced || destroys == Destroys::Memory => "an emptyDir in memory",
+        _ if !replaced => return None,
+        Storage::EmptyDir if workload.object.has_data_in_container() => "on no volume",
+        Storage::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
+        Storage::EmptyDir => "an emptyDir",
+        _ if volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object()) => "a volume that is deleted with its pod",
+        _ => return None,
+    };
+    let why = format!("the data directory {} is {kind}{}", persistence.directory, context.facts.unused_claim(context.server()));
+    let explanation = context.explain(why).at(volume.map(|(pointer, _)| workload.object.place_of(&pointer))).endangers_data();
+    Some(if workload.object.is_of_compose() {
+        explanation.fix(RULE.fix.replace("PersistentVolumeClaim", "named volume"))
+    } else {
+        explanation
+    })
+}

@@ -1,0 +1,33 @@
+//! A master restarts without its data and the replicas copy that.
+
+use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+
+pub(super) const RULE: Rule = Rule {
+    id: "empty-master-wipes-replicas",
+    explanation: "A master that restarts before a failover is still master. If it lost its data, each replica drops its own copy in a \
+        full resync.",
+    fix: "Give the master persistent data, or delay its restart until a replica is promoted.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let shard = context.restarted_shard()?;
+    let old_id = &context.member()?.redis()?.replication_id;
+    let resync = context.observation.logs.iter().filter(|log| log.pod != shard.pod).find_map(|log| {
+        let was_replica =
+            context.observation.before.view.replicas().any(|(member, redis)| member.pod == log.pod && redis.replication_id == *old_id);
+        let had_data = log.before_event && was_replica || logs::find(log, &[old_id]).is_some();
+        logs::find(log, &["Full resync from"]).filter(|line| had_data && !line.contains(old_id))
+    })?;
+    let why = "the master restarted without its data, and the replicas that had it were wiped by a full resync";
+    let reason = super::RULES.iter().filter(|rule| rule.id != RULE.id).find_map(|rule| Some((rule, (rule.confirm)(context)?)));
+    let explanation = match reason {
+        Some((rule, reason)) => {
+            let fix = format!("{} Or delay the master's restart until a replica is promoted.", reason.fix.as_deref().unwrap_or(rule.fix));
+            Explanation { why: format!("{}; so {why}", reason.why), released: Some(reason.cause()), ..reason }.fix(fix)
+        }
+        None => context.explain(why),
+    };
+    Some(explanation.quote(resync).endangers_data())
+}

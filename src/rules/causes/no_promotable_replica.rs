@@ -1,0 +1,31 @@
+//! The Sentinels find no replica to promote.
+
+use crate::rules::{Facts, Rule, context::Context, explanation::Explanation, logs};
+
+pub(super) const RULE: Rule = Rule {
+    id: "no-promotable-replica",
+    explanation: "Sentinel promotes only a replica that it reaches and whose `replica-priority` is not 0.",
+    fix: "Keep a replica on another node than the master, and let it announce an address that the Sentinels reach.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let view = context.view();
+    view.monitors().next().filter(|_| context.is_not_promoted())?;
+    let line = context.observation.logs.iter().find_map(|log| logs::find(log, &["-failover-abort-no-good"]));
+    let explanation = if let Some((replica, _)) = view.replicas().next()
+        && view.replicas().all(|(_, redis)| redis.never_promoted)
+    {
+        let server = context.facts.server_of(replica);
+        let place =
+            Facts::setting(server, "replica-priority").or_else(|| context.facts.mention(server, &["replica-priority", "slave-priority"]));
+        Explanation::new(server, "every replica has replica-priority 0").at(place).fix("Set `replica-priority` above 0.")
+    } else if view.monitors().all(|(_, monitor)| monitor.reachable_replicas.is_empty()) {
+        context.explain("the Sentinels reach no replica").at(context.setting("replica-announce-ip"))
+    } else {
+        line?;
+        context.explain("the Sentinels found no replica fit for promotion")
+    };
+    Some(explanation.quote(line).roles(view))
+}

@@ -1,0 +1,53 @@
+//! The new pod runs before the old one has stopped.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation, logs},
+    survival::{Event, result::SymptomKind},
+    verdict::survival::Cause,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "pods-overlap",
+    explanation: "A Deployment starts the new pod while the old one still runs, so the new Redis misses what the old one writes or \
+        saves afterwards. `Recreate` prevents this in a rollout, but not when a pod is deleted or evicted.",
+    fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let (shard, old, event) = (context.shard()?, context.member()?, context.observation.event?);
+    let before = &context.observation.before.view;
+    if before.replicas().next().is_some() {
+        return None;
+    }
+    let saved = context.old_log().and_then(logs::final_save);
+    let started = context.new_log().and_then(|log| logs::find(log, &["Server initialized"]));
+    let both_ran = context.later_views().any(|view| {
+        view.redis().any(|(member, _)| member.uid == old.uid)
+            && view.redis().any(|(member, _)| before.members.iter().all(|known| known.uid != member.uid))
+    });
+    let early = started.zip(saved).map_or(both_ran && event.spec().graceful, |(started, saved)| logs::in_order(started, saved));
+    let (why, hint) = match context.symptom.kind {
+        SymptomKind::LostInFlight { two_masters, .. } if two_masters || both_ran || early => {
+            ("the new pod starts while the old one still takes writes", "")
+        }
+        SymptomKind::Lost { .. } if early && !shard.persistence.append_only => {
+            ("the new pod starts before the old one has saved", ": set strategy.type to Recreate, or turn on appendonly")
+        }
+        _ => return None,
+    };
+    let object = context.facts.workload(context.server())?.object;
+    let explanation = Explanation { evidence: started.into_iter().chain(saved).map(str::to_owned).collect(), ..context.explain(why) };
+    Some(if event == Event::Rollout && object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate") {
+        let place = object.place_of("/spec/strategy");
+        Explanation { released: Some(Cause { text: format!("{why}{hint}"), place: Some(place.clone()) }), ..explanation.at(place) }
+    } else if event == Event::PodForceDeleted || object.kind() == "StatefulSet" {
+        explanation.fix("Do not force-delete a pod while its Redis still runs.")
+    } else {
+        explanation
+            .about(object, "/kind")
+            .fix("Use a StatefulSet with the same claim: it waits until the old pod is gone.")
+            .endangers_data()
+    })
+}

@@ -1,0 +1,43 @@
+//! A liveness or startup probe restarts the container.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation, logs},
+    survival::view::ProblemKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "probe-kills-redis",
+    explanation: "Redis answers `LOADING` until it has read its files. A probe that gives up sooner restarts it, and loading begins \
+        again. A probe that can never pass has the same effect.",
+    fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept `LOADING`.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
+    // With any other exit code the process failed by itself.
+    let member = context.member().filter(|member| matches!(member.last_exit, None | Some((_, 0 | 137 | 143))))?;
+    let (probe, warning) =
+        context.observation.warnings.iter().rev().filter(|warning| warning.object == member.pod).find_map(|warning| {
+            let failed = |probe: &&str| warning.message.contains(&format!(" {} failed {probe} probe", member.container));
+            Some((["liveness", "startup"].into_iter().find(failed)?, warning))
+        })?;
+    let loading = context.logs().rev().take(2).any(|log| {
+        logs::find(log, &["Server initialized"]).is_some() && logs::find(log, &["Ready to accept", "ready to accept"]).is_none()
+    });
+    let why = format!(
+        "the {probe} probe kills {}{}",
+        if member.is_sentinel { "Sentinel" } else { "Redis" },
+        if loading { " while it loads its data" } else { "" }
+    );
+    let explanation = context.explain(why).at(context.field(&format!("{probe}Probe"))).quote(warning.message.as_str());
+    Some(match (loading, context.field("startupProbe")) {
+        (false, _) => explanation.fix("Check the probe's command, port and password, and the time that it allows."),
+        (true, Some(_)) if probe == "startup" => {
+            explanation.fix("Raise the `failureThreshold` of the startup probe to cover the loading time.")
+        }
+        (true, Some(_)) => explanation.fix("Let the startup probe pass only when Redis answers `PONG`."),
+        (true, None) => explanation,
+    })
+}

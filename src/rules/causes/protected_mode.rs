@@ -1,0 +1,22 @@
+//! Redis refuses other hosts.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::view::ProblemKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "protected-mode",
+    explanation: "In protected mode, a Redis without a password accepts connections only from its own pod.",
+    fix: "Set `requirepass`, or `protected-mode no`.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::Protected])?;
+    let program = if context.member().is_some_and(|member| member.is_sentinel) { "Sentinel" } else { "Redis" };
+    let why = format!("{program} serves no other pod: it is in protected mode and has no password");
+    let cause = context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
+    Some(Explanation { released: Some(cause), ..context.explain(why).at(context.setting("protected-mode")) })
+}

@@ -1,0 +1,29 @@
+//! A running server never becomes ready.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::view::ProblemKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "readiness-probe-fails",
+    explanation: "The server answers, but its readiness probe fails, so Services leave the pod out.",
+    fix: "Check the probe's command, port and password.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::NotReady])?;
+    let member = context.member().filter(|member| member.answers())?;
+    let warning = context
+        .observation
+        .warnings
+        .iter()
+        .rfind(|warning| warning.object == member.pod && warning.message.starts_with("Readiness probe"))?;
+    // The event does not name the container.
+    let mut probed =
+        context.facts.workload(context.server())?.containers().filter(|container| container.json["readinessProbe"].is_object());
+    let place = context.field("readinessProbe").filter(|_| probed.nth(1).is_none());
+    Some(context.explain("the server answers, but a readiness probe of its pod fails").at(place).quote(warning.message.as_str()))
+}

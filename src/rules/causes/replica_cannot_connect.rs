@@ -1,0 +1,39 @@
+//! A replica does not reach its master.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation, logs},
+    survival::view::{ProblemKind, View},
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "replica-cannot-connect",
+    explanation: "The master's name does not resolve, its address is that of a pod that is gone, or the connection fails.",
+    fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in a headless Service.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::ReplicaNotSynced])?;
+    let host = context.member()?.redis().filter(|redis| !redis.link_up)?.follows.as_ref()?;
+    let is_at = |view: &View| view.members.iter().any(|member| member.ip == *host);
+    let stale = !is_at(context.view()) && (is_at(&context.observation.before.view) || context.later_views().any(is_at));
+    let line = last_error(context);
+    let explanation = if stale {
+        context.explain(format!("a replica still follows {host}, the address of a pod that is gone"))
+    } else {
+        line?;
+        context
+            .explain(format!("a replica cannot connect to its master {host}"))
+            .fix("Check that this name resolves to the master, and that its port, `bind`, TLS and network policies admit the replica.")
+    };
+    Some(explanation.at(context.replicaof()).quote(line))
+}
+
+/// The replica's last error since it was last in sync.
+pub(super) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
+    const ERRORS: &[&str] =
+        &["NOAUTH", "Unable to AUTH", "Unable to connect to", "Error condition on socket", "Timeout connecting", "Error reply to PING"];
+    let lines = context.logs().next_back()?.lines.iter().rev().map(String::as_str);
+    lines.take_while(|line| !logs::has_any(line, &["Finished with success", "Successful partial"])).find(|line| logs::has_any(line, ERRORS))
+}

@@ -1,0 +1,53 @@
+//! A Sentinel lacks the password of the master or of its peers.
+
+use crate::{
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    survival::view::ProblemKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sentinel-cannot-log-in",
+    explanation: "A Sentinel takes a server that refuses its login for down. It logs in to Redis with `auth-pass`, and to other \
+        Sentinels with `sentinel-pass` or its own `requirepass`.",
+    fix: "Set `sentinel auth-pass` to the master's password.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let problem = context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers])?;
+    context.monitors().find_map(|(member, monitor)| {
+        let (facts, server) = (context.facts, context.facts.server_of(member));
+        // A Sentinel learns the run id from INFO, which needs a login.
+        let (setting, peer, whom) = if monitor.run_id.is_empty() {
+            let mut masters = context.view().masters().map(|(master, _)| (master, facts.server_of(master)));
+            let name = monitor.host.split('.').next()?;
+            let (_, peer) =
+                masters.find(|(master, peer)| monitor.names(master) || peer.services.iter().any(|service| service.key.name == name))?;
+            ("auth-pass", peer, "the master")
+        } else if problem.kind == ProblemKind::SentinelWithoutPeers && monitor.other_sentinels > 0 && monitor.reachable_sentinels.is_empty()
+        {
+            ("sentinel-pass", server, "the other Sentinels")
+        } else {
+            return None;
+        };
+        let required = peer.config.setting("requirepass").filter(|required| required.values.iter().any(|value| !value.is_empty()))?;
+        if facts.mention(server, &["auth-user", "sentinel-user"]).is_some() {
+            return None;
+        }
+        let (fault, place) = match Facts::sentinel_setting(server, setting) {
+            Some(given) if !given.open && !required.open && given.values.last() != required.values.last() => {
+                ("has another password", given.place.clone())
+            }
+            None if setting == "auth-pass" && facts.mention(server, &[setting]).is_none() => ("is missing", facts.monitor_line(server)?),
+            _ => return None,
+        };
+        let why = format!("the Sentinels cannot log in to {whom}: `sentinel {setting}` {fault}");
+        Some(
+            Explanation::new(server, why)
+                .at(place)
+                .roles(context.view())
+                .fix(format!("Set `sentinel {setting}` to the password of {whom}.")),
+        )
+    })
+}

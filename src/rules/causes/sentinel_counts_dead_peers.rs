@@ -1,0 +1,63 @@
+//! Replaced Sentinels still count towards the majority.
+
+use crate::{
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::{
+        observation::Observation,
+        result::SymptomKind,
+        view::{Member, Monitor},
+    },
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sentinel-counts-dead-peers",
+    explanation: "A Sentinel that loses its config file gets a new id. The others never forget the old one, so the majority grows until \
+        the living cannot reach it.",
+    fix: "Give each Sentinel a `sentinel myid` that stays the same when its pod is replaced. Then run `SENTINEL RESET '*'` on \
+        one at a time.",
+    confirm,
+    inspect,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let outvoted = |monitor: &Monitor| dead(context.observation, monitor) > 0 && monitor.votes_needed() > context.voters();
+    let view = context.view();
+    let not_elected = context.observation.logs.iter().find_map(|log| logs::find(log, &["-failover-abort-not-elected"]));
+    let (member, monitor) = match &context.symptom.kind {
+        SymptomKind::NoMajority { pod, .. } => {
+            view.monitors().find(|(member, monitor)| member.pod == *pod && dead(context.observation, monitor) > 0)?
+        }
+        SymptomKind::NotPromoted { .. } if not_elected.is_some() || view.monitors().all(|(_, monitor)| outvoted(monitor)) => {
+            view.monitors().find(|(_, monitor)| outvoted(monitor))?
+        }
+        _ => return None,
+    };
+    let why = format!(
+        "the Sentinel of {} still counts dead Sentinels, so its majority is {} of {}, and only {} could vote",
+        member.pod,
+        monitor.votes_needed(),
+        monitor.other_sentinels + 1,
+        context.voters()
+    );
+    Some(explain(context.facts, member, why).quote(not_elected).roles(view))
+}
+
+fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+    let monitors = observation.after.iter().flat_map(|after| after.view.monitors());
+    let why = "a later failover may find no majority: the Sentinels still count dead Sentinels whose pods were replaced";
+    monitors
+        .filter(|(_, monitor)| dead(observation, monitor) > 0)
+        .map(|(member, _)| Explanation { event: observation.event, ..explain(facts, member, why.to_owned()).predicted() })
+        .collect()
+}
+
+/// How many more Sentinels it counts than the deployment has.
+fn dead(observation: &Observation, monitor: &Monitor) -> u64 {
+    (monitor.other_sentinels + 1).saturating_sub(observation.before.view.members.iter().filter(|member| member.is_sentinel).count() as u64)
+}
+
+fn explain(facts: &Facts<'_>, member: &Member, why: String) -> Explanation {
+    let server = facts.server_of(member);
+    Explanation::new(server, why).at(facts.mention(server, &["myid"]).or_else(|| facts.monitor_line(server)))
+}

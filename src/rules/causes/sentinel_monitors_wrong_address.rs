@@ -1,0 +1,51 @@
+//! A Sentinel monitors an address that is not the master.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::view::{Member, ProblemKind, View},
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sentinel-monitors-wrong-address",
+    explanation: "The address in `sentinel monitor` must lead to the current master only. Loopback, an old pod address and a Service in \
+        front of several pods do not.",
+    fix: "At each start, ask the other Sentinels for the master and monitor that pod's stable DNS name.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if !context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers, ProblemKind::ClientsFail])
+        && !context.is_not_promoted()
+    {
+        return None;
+    }
+    let (view, lacks_master) = (context.view(), context.is(&[ProblemKind::SentinelWithoutMaster]));
+    if context.is(&[ProblemKind::ClientsFail]) && !context.observation.route.contains("Sentinel") {
+        return None;
+    }
+    context.monitors().find_map(|(member, monitor)| {
+        let host = monitor.host.as_str();
+        let behind = |member: &Member| {
+            context.facts.server_of(member).services.iter().any(|service| host.split('.').next() == Some(&service.key.name))
+        };
+        let has_ip = |view: &View| view.members.iter().any(|member| member.ip == host);
+        let what = if matches!(host, "127.0.0.1" | "localhost" | "::1") {
+            "which is another server in every pod"
+        } else if view.replicas().any(|(replica, _)| behind(replica)) {
+            "a Service that leads to replicas"
+        } else if !lacks_master {
+            return None;
+        } else if view.replicas().any(|(replica, _)| monitor.names(replica)) {
+            "which is a replica"
+        } else if !has_ip(view) && (has_ip(&context.observation.before.view) || context.later_views().any(has_ip)) {
+            "the stale address of a pod that is gone"
+        } else if monitor.run_id.is_empty() && !view.members.iter().any(|member| member.is_at(host) || behind(member)) {
+            "which is no Redis pod's address and has never answered it"
+        } else {
+            return None;
+        };
+        let server = context.facts.server_of(member);
+        Some(Explanation::new(server, format!("a Sentinel monitors {host}, {what}")).at(context.facts.monitor_line(server)).roles(view))
+    })
+}

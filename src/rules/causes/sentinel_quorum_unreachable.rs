@@ -1,0 +1,63 @@
+//! Too few Sentinels are left to agree on a failover.
+
+use crate::rules::{Facts, Rule, context::Context, explanation::Explanation};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sentinel-quorum-unreachable",
+    explanation: "A failover needs the quorum and a majority of all Sentinels. Those in the master's pod or on its node are lost with \
+        it.",
+    fix: "Run at least three Sentinels on different nodes, with a majority of them as the quorum.",
+    predict,
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if !context.is_not_promoted() {
+        return None;
+    }
+    let before = &context.observation.before.view;
+    let (member, monitor) = before.monitors().min_by_key(|(_, monitor)| monitor.quorum)?;
+    let (all, left, quorum) = (before.sentinels().count() as u64, context.voters(), monitor.quorum);
+    let (majority, server) = (all / 2 + 1, context.facts.server_of(member));
+    if left >= quorum.max(majority) {
+        return None;
+    }
+    let why = if quorum > all {
+        format!("the quorum is {quorum} and there are {all} Sentinels")
+    } else {
+        format!("{left} of {all} Sentinels were left, and a failover needs the quorum of {quorum} and a majority of {majority}")
+    };
+    let explanation = Explanation::new(server, why).roles(context.view());
+    Some(if left >= majority || quorum > all && all >= 3 {
+        explanation.at(context.facts.monitor_line(server)).fix(format!("Set the quorum to {majority}."))
+    } else if all < 3 {
+        explanation.at(context.facts.workload_field(server, "/spec/replicas"))
+    } else {
+        let node = &before.members.iter().find(|member| context.fault().is_some_and(|fault| fault.master == member.pod))?.node;
+        let beside = before.sentinels().filter(|(member, _)| member.node == *node).count() as u64;
+        if all - beside >= majority {
+            return None;
+        }
+        Explanation { why: format!("{}; {beside} ran on the master's node", explanation.why), ..explanation }
+            .at(context.facts.field(server, "affinity"))
+            .fix("Spread the Sentinels over nodes with a required `podAntiAffinity`.")
+    })
+}
+
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let Some(all) = facts.roles.sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>() else { return Vec::new() };
+    let near = facts
+        .roles
+        .sentinels
+        .iter()
+        .filter(|sentinel| all > 0 && sentinel.server.id.workload.namespace == facts.redis.server.id.workload.namespace);
+    near.filter_map(|sentinel| {
+        let monitor = sentinel.monitors.iter().max_by_key(|monitor| monitor.quorum)?;
+        let quorum = monitor.quorum.filter(|quorum| u64::from(*quorum) > all)?;
+        let why = format!("a failover may never begin: the quorum is {quorum} and the number of Sentinels is {all}");
+        let explanation = Explanation::new(&sentinel.server, why).at(monitor.place.clone());
+        Some(if all < 3 { explanation } else { explanation.fix(format!("Set the quorum to {}.", all / 2 + 1)) })
+    })
+    .collect()
+}

@@ -1,0 +1,31 @@
+//! SIGTERM does not reach Redis.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation, logs},
+    verdict::survival::Cause,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sigterm-not-delivered",
+    explanation: "Only the first process of a container gets SIGTERM. A shell does not pass it on, so Redis is killed without saving.",
+    fix: "Start Redis with `exec redis-server`, so that it is the first process of the container.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
+    context.observation.event.filter(|event| event.spec().graceful)?;
+    let log = context.old_log().filter(|log| logs::find(log, &["Received SIGTERM", "requested shutdown"]).is_none())?;
+    // A log line begins with the process id.
+    let ready = logs::find(log, &["Ready to accept"]).filter(|line| !line.starts_with("1:"))?;
+    context.observation.faults.iter().find(|fault| fault.outlived_grace)?;
+    let explanation =
+        context.explain("Redis was killed before it could save: it is not the container's first process, and its log shows no SIGTERM");
+    let released = Some(Cause {
+        text: super::grace_period_too_short::KILLED.to_owned(),
+        place: context.field("command").or(explanation.place.clone()),
+    });
+    let place = context.facts.mention(context.server(), &["redis-server", "valkey-server"]).or_else(|| context.field("command"));
+    Some(Explanation { released, evidence: vec![ready.to_owned()], ..explanation.at(place) })
+}

@@ -1,0 +1,20 @@
+//! A killed Redis has only its last snapshot.
+
+use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+
+pub(super) const RULE: Rule = Rule {
+    id: "snapshot-only",
+    explanation: "Without the append-only file, a kill loses every write since the last snapshot.",
+    fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
+    if context.observation.event?.spec().graceful || context.old_log().and_then(logs::final_save).is_some() {
+        return None;
+    }
+    let why = "appendonly is off: Redis loses what it has written since its last snapshot when it is killed";
+    Some(super::persistence_off::advise_append_only(context, context.explain(why).at(context.setting("appendonly"))))
+}

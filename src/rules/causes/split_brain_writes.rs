@@ -1,0 +1,32 @@
+//! The old master takes writes after a replica was promoted.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::{result::SymptomKind, view::Topology},
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "split-brain-writes",
+    explanation: "A master that is cut off keeps acknowledging writes, and drops them when it rejoins as a replica.",
+    fix: "Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to the seconds of writes that you can lose.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let shard = context.shard().filter(|_| matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. }))?;
+    context.observation.before.view.replicas().next()?;
+    let why = "two masters took writes at the same time (split brain)";
+    let minimum =
+        shard.config.get("min-replicas-to-write").map(String::as_str).or_else(|| context.server().config.value("min-replicas-to-write"));
+    Some(if context.observation.topology == Topology::Cluster {
+        context.explain(why).at(context.setting("cluster-node-timeout")).fix("Lower `cluster-node-timeout`, or confirm writes with `WAIT`.")
+    } else if minimum.is_some_and(|minimum| minimum != "0") {
+        context
+            .explain(why)
+            .at(context.setting("min-replicas-max-lag").or_else(|| context.setting("min-replicas-to-write")))
+            .fix("Shorten the window with a small, positive `min-replicas-max-lag`, or confirm writes with `WAIT`.")
+    } else {
+        context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.setting("min-replicas-to-write"))
+    })
+}

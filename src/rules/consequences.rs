@@ -1,0 +1,77 @@
+//! Decides which symptoms only follow from another one.
+
+use crate::{
+    rules::context::Context,
+    survival::{
+        result::SymptomKind,
+        view::{Member, ProblemKind as Kind},
+    },
+};
+
+/// Sorts causes before their consequences.
+pub(super) fn order(context: &Context<'_>) -> (bool, u8) {
+    let rank = match context.problem().map(|problem| problem.kind) {
+        Some(Kind::Crash | Kind::Protected | Kind::Unschedulable) => 0,
+        Some(Kind::NotReady) if !context.member().is_some_and(Member::answers) => 1,
+        Some(Kind::MissingPod) if !waits_for_a_pod(context) => 2,
+        None if context.is_not_promoted() => 3,
+        Some(Kind::NoMaster | Kind::SeveralMasters | Kind::ClusterSplit) => 4,
+        Some(Kind::ReplicaNotSynced | Kind::SentinelWithoutMaster) => 5,
+        Some(Kind::RefusesWrites) => 6,
+        Some(Kind::NotReady) => 7,
+        Some(Kind::MissingPod) => 8,
+        _ => 9,
+    };
+    (!matches!(context.symptom.kind, SymptomKind::Unhealthy(_)), rank)
+}
+
+/// A StatefulSet creates no further pod while one is not ready.
+fn waits_for_a_pod(context: &Context<'_>) -> bool {
+    let workload = &context.server().id.workload;
+    workload.kind == "StatefulSet"
+        && context
+            .view()
+            .members
+            .iter()
+            .any(|member| member.workload == workload.to_string() && (!member.ready || member.blocked_sidecar.is_some()))
+}
+
+/// Whether `root`, which sorts earlier, explains `effect`.
+pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>) -> bool {
+    let Some(cause) = root.problem() else {
+        return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);
+    };
+    let of_sentinel = root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
+    let (redis_down, sentinel_down) = (root.is_down() && !of_sentinel, root.is_down() && of_sentinel);
+    let Some(problem) = effect.problem() else {
+        return match effect.symptom.kind {
+            SymptomKind::NotPromoted { .. } => {
+                matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
+                    && (root.is_down() || root.is(&[Kind::ReplicaNotSynced, Kind::SentinelWithoutMaster, Kind::SentinelWithoutPeers]))
+            }
+            SymptomKind::LostInFlight { two_masters, .. } => two_masters && cause.kind == Kind::SeveralMasters,
+            SymptomKind::StuckRollout => cause.kind <= Kind::NotReady,
+            _ => false,
+        };
+    };
+    if order(effect).0 != order(root).0 {
+        return false;
+    }
+    let no_single_master =
+        root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]) || redis_down && effect.view().masters().next().is_none();
+    let lacks_replica = redis_down || cause.kind == Kind::ReplicaNotSynced;
+    match problem.kind {
+        Kind::Crash | Kind::Protected | Kind::Unschedulable | Kind::SeveralMasters | Kind::SentinelTilt => false,
+        Kind::MissingPod => cause.workload == problem.workload && cause.kind <= Kind::NotReady && waits_for_a_pod(effect),
+        Kind::NotReady => cause.pod == problem.pod,
+        Kind::NoMaster | Kind::ClusterSplit => redis_down,
+        Kind::ReplicaNotSynced | Kind::SentinelWithoutMaster => no_single_master,
+        Kind::RefusesWrites => {
+            (no_single_master || lacks_replica) && effect.refusal("NOREPLICAS").or_else(|| effect.refusal("CLUSTERDOWN")).is_some()
+        }
+        Kind::SentinelWithoutPeers => no_single_master || lacks_replica || sentinel_down || cause.kind == Kind::SentinelWithoutMaster,
+        Kind::ClientsFail => {
+            effect.refusal("READONLY").is_none() && (cause.kind <= Kind::ClusterSplit || cause.kind == Kind::SentinelWithoutMaster)
+        }
+    }
+}

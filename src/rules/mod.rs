@@ -1,0 +1,142 @@
+//! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
+
+mod causes;
+mod consequences;
+mod context;
+mod explanation;
+mod facts;
+mod logs;
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    manifest::Place,
+    rules::{context::Context, explanation::Explanation},
+    survival::{
+        Severity,
+        observation::Observation,
+        result::{Symptom, SymptomKind},
+    },
+    verdict::{finding::Finding, survival::Cause},
+};
+pub(crate) use facts::Facts;
+
+/// One cause.
+struct Rule {
+    /// Stable across releases.
+    id: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test generates the manual from it"))]
+    explanation: &'static str,
+    /// The usual fix. An [`Explanation`] may have a more exact one.
+    fix: &'static str,
+    /// Risks that the manifests alone show.
+    predict: fn(&Facts<'_>) -> Vec<Explanation>,
+    /// Explains a symptom, if the observation has the evidence.
+    confirm: fn(&Context<'_>) -> Option<Explanation>,
+    /// Warnings that an observation shows without a symptom.
+    inspect: fn(&Facts<'_>, &Observation) -> Vec<Explanation>,
+}
+
+impl Rule {
+    /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
+    const UNKNOWN: Self = Self {
+        id: "cause-unknown",
+        explanation: "Something went wrong and no rule found its evidence. The finding lists what was seen.",
+        fix: "",
+        predict: |_| Vec::new(),
+        confirm: |_| None,
+        inspect: |_, _| Vec::new(),
+    };
+
+    const FAILED_START: Self = Self {
+        id: "manifests-do-not-start",
+        explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
+        ..Self::UNKNOWN
+    };
+}
+
+/// What the rules make of one observation.
+#[derive(Debug, Default)]
+pub(crate) struct Diagnosis {
+    pub(crate) findings: Vec<Finding>,
+    /// Why writes were lost or pods did not start.
+    pub(crate) causes: Vec<Cause>,
+}
+
+/// Gives each symptom a finding, and adds the warnings that need no symptom.
+pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
+    let mut contexts: Vec<_> = symptoms.iter().map(|symptom| Context { facts, observation, symptom }).collect();
+    contexts.sort_by_key(consequences::order);
+    let Diagnosis { mut findings, mut causes } = Diagnosis::default();
+    let mut explained: Vec<(&Context<'_>, usize)> = Vec::new();
+    for context in &contexts {
+        let confirmed = causes::RULES.iter().find_map(|rule| Some((rule, (rule.confirm)(context)?)));
+        // A known cause is never folded into an unknown one.
+        let mut roots = explained.iter().filter(|(_, index)| confirmed.is_none() || findings[*index].id != Rule::UNKNOWN.id);
+        let index = if let Some((_, index)) = roots.find(|(root, _)| consequences::follows(context, root)) {
+            *index
+        } else {
+            let (rule, explanation) = confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, unknown(context)));
+            if context.is_down() || matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
+                push_new(&mut causes, explanation.cause());
+            }
+            add(&mut findings, Explanation { event: observation.event, ..explanation }.into_finding(rule, context.headline()))
+        };
+        let finding = &mut findings[index];
+        finding.severity = finding.severity.max(context.symptom.severity);
+        push_new(&mut finding.evidence, context.symptom.text.clone());
+        explained.push((context, index));
+    }
+    let confirmed = findings.len();
+    for rule in causes::RULES {
+        for warning in (rule.predict)(facts).into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
+            let is_known = findings[..confirmed].iter().any(|known| known.id == rule.id && known.subject == warning.subject);
+            if !is_known && (warning.event.is_none() || warning.event == observation.event) {
+                add(&mut findings, warning.into_finding(rule, ""));
+            }
+        }
+    }
+    Diagnosis { findings, causes }
+}
+
+/// The finding for manifests that gave no observation.
+pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
+    let finding = Explanation { subject, place, ..Explanation::default() }.into_finding(&Rule::FAILED_START, "");
+    Finding { severity: Severity::Error, text, ..finding }
+}
+
+fn unknown(context: &Context<'_>) -> Explanation {
+    let mut explanation = context.explain(format!("cause unknown; seen: {}", context.symptom.text)).roles(context.view());
+    if let Some(log) = context.logs().next_back() {
+        explanation.evidence.extend(log.lines.iter().rev().take(5).rev().cloned());
+    }
+    if context.shard().is_some() {
+        explanation.released = Some(Cause { text: "cause unknown".to_owned(), place: None });
+    }
+    explanation
+}
+
+/// Adds a finding or merges it into the one with its id and subject. Returns its index.
+fn add(findings: &mut Vec<Finding>, new: Finding) -> usize {
+    let Some(index) = findings.iter().position(|known| known.id == new.id && known.subject == new.subject) else {
+        findings.push(new);
+        return findings.len() - 1;
+    };
+    let known = &mut findings[index];
+    if let Some(place) = new.place.filter(|place| known.place.as_ref() != Some(place)) {
+        let also = format!(" Also at line {} of {}: ", place.line, place.file.display());
+        if !known.text.contains(&also) {
+            known.text.extend([also, new.text]);
+        }
+    }
+    for line in new.evidence {
+        push_new(&mut known.evidence, line);
+    }
+    index
+}
+
+fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
+    }
+}

@@ -1,0 +1,155 @@
+//! Tests the rules that no recorded incident covers, and keeps `docs/findings.md` current.
+
+use super::*;
+use crate::{
+    manifest::{ManifestSet, Roles, pointer},
+    survival::view::{Problem, ProblemKind as Kind},
+};
+use rstest::rstest;
+use serde_json::{Value, json};
+
+#[test]
+fn the_page_of_findings_is_current() {
+    let mut rules: Vec<&Rule> = causes::RULES.iter().chain([&Rule::UNKNOWN, &Rule::FAILED_START]).collect();
+    rules.sort_by_key(|rule| rule.id);
+    assert!(rules.windows(2).all(|pair| pair[0].id != pair[1].id));
+    let mut page = "<!-- Generated from src/rules; run UPDATE=1 cargo test --lib rules to update it. -->\n# Findings\n\n\
+        Each finding has one of these ids. It is `observed` if the run proves it, and `predicted` if it is a risk.\n"
+        .to_owned();
+    for rule in rules {
+        page += &format!("\n## {}\n\n{}\n", rule.id, rule.explanation);
+        if !rule.fix.is_empty() {
+            page += &format!("\n**Fix:** {}\n", rule.fix);
+        }
+    }
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/findings.md");
+    if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
+        std::fs::write(path, &page).unwrap();
+    }
+    assert_eq!(std::fs::read_to_string(path).unwrap(), page, "run UPDATE=1 cargo test --lib rules");
+}
+
+const MANIFESTS: &str = "
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: conf}
+data:
+  redis.conf: |
+    maxmemory 1mb
+  sentinel.conf: |
+    sentinel monitor m a 6379 1
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: redis}
+spec:
+  template:
+    spec:
+      volumes: [{name: conf, configMap: {name: conf}}]
+      containers:
+      - {name: redis, image: redis, volumeMounts: [{name: conf, mountPath: /conf}], FIELDS}
+      - {name: sentinel, image: redis, volumeMounts: [{name: conf, mountPath: /conf}], args: [redis-sentinel, /conf/sentinel.conf]}
+";
+const PASSWORD: &str = "args: [--requirepass, example]";
+
+/// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation to values. The last symptom is an error.
+fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding> {
+    let set = ManifestSet::parse(&MANIFESTS.replace("FIELDS", fields), "r.yaml").unwrap();
+    let roles = Roles::of(&set);
+    let workload = roles.redis[0].server.id.workload.to_string();
+    let settled = |pod: &str| {
+        json!({"view": {"at_ms": 0, "members": [
+            {"workload": workload, "pod": pod, "uid": pod, "run_id": pod, "ip": pod, "container": "redis", "state": {"redis": {}}},
+            {"workload": workload, "pod": "s", "container": "sentinel", "is_sentinel": true,
+                "state": {"sentinel": {"monitors": [{"host": pod, "run_id": pod, "quorum": 1, "reachable_replicas": ["c"]}]}}},
+        ]}})
+    };
+    let mut observation = json!({
+        "event": "rollout", "before": settled("a"), "after": settled("b"), "faults": [{"master": "a", "outlived_grace": true}],
+        "shards": [{"pod": "a", "persistence": {"storage": "claim", "snapshots": true}, "read_back": {"pod": "b"}}],
+        "logs": [
+            {"pod": "a", "container": "redis", "before_event": true},
+            {"pod": "b", "container": "redis", "lines": ["1:M 01 Jan 2026 10:00:05.000 * Server initialized"]},
+        ],
+    });
+    for (at, value) in changes.as_object().unwrap() {
+        let at = at.replace("REDIS", "/after/view/members/0").replace("MONITOR", "/after/view/members/1/state/sentinel/monitors/0");
+        pointer::set(&mut observation, &at, value.clone());
+    }
+    let severity = |kind| if kinds.last() == Some(kind) { Severity::Error } else { Severity::Warning };
+    let symptoms: Vec<_> = kinds.iter().map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() }).collect();
+    diagnose(&Facts { set: &set, roles: &roles, redis: &roles.redis[0] }, &serde_json::from_value(observation).unwrap(), &symptoms).findings
+}
+
+fn ids(findings: &[Finding]) -> Vec<&str> {
+    findings.iter().map(|finding| finding.id.as_str()).collect()
+}
+
+fn problem(kind: Kind) -> SymptomKind {
+    SymptomKind::NotRecovered(Problem { kind, workload: String::new(), pod: "b".into(), container: "redis".into(), text: "seen".into() })
+}
+
+fn saved_at(second: u8) -> Value {
+    json!(["Saving the final RDB", format!("1:M 01 Jan 2026 10:00:0{second}.000 * DB saved on disk")])
+}
+
+const LOST: SymptomKind = SymptomKind::Lost { shard: 0 };
+const NOT_PROMOTED: SymptomKind = SymptomKind::NotPromoted { fault: 0 };
+
+#[rstest]
+#[case("data-on-temporary-volume", LOST, json!({"/shards/0/persistence/storage": "host-path", "REDIS/node": "other"}))]
+#[case("persistence-off", LOST, json!({"/shards/0/persistence/snapshots": false}))]
+#[case("snapshot-only", LOST, json!({"/event": "container-killed"}))]
+#[case("pods-overlap", LOST, json!({"/logs/0/lines": saved_at(6)}))]
+#[case("cause-unknown", LOST, json!({"/logs/0/lines": saved_at(4)}))]
+#[case("sigterm-not-delivered", LOST, json!({"/logs/0/lines": ["7:M Ready to accept connections"]}))]
+#[case("grace-period-too-short", LOST, json!({"/logs/0/lines": ["Received SIGTERM"]}))]
+#[case("out-of-memory", problem(Kind::NotReady), json!({"REDIS/last_exit": ["OOMKilled", 137]}))]
+#[case("pod-not-created", problem(Kind::MissingPod), json!({"/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]
+#[case("rollout-waits-for-volume", SymptomKind::StuckRollout, json!({"/stuck_rollout": "Multi-Attach error"}))]
+#[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH"]}))]
+#[case("cause-unknown", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH", "Finished with success"]}))]
+#[case("replica-cannot-connect", problem(Kind::ReplicaNotSynced), json!({"REDIS/state/redis/follows": "a"}))]
+#[case("no-master", problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}))]
+#[case("too-few-replicas-to-write", problem(Kind::RefusesWrites), json!({"REDIS/state/redis/refuses": "NOREPLICAS"}))]
+#[case("sentinel-cannot-log-in", problem(Kind::SentinelWithoutMaster), json!({"MONITOR/run_id": ""}))]
+#[case("sentinel-monitors-wrong-address", problem(Kind::SentinelWithoutMaster), json!({"MONITOR/host": "a"}))]
+#[case("no-promotable-replica", NOT_PROMOTED, json!({"REDIS/state/redis": {"follows": "a", "never_promoted": true}}))]
+#[case("no-automatic-failover", NOT_PROMOTED, json!({"/topology": "replicated"}))]
+#[case("cluster-node-loses-identity", problem(Kind::ClusterSplit),
+    json!({"/topology": "cluster", "REDIS/state/redis/cluster": [{"id": "new", "flags": "myself"}]}))]
+fn a_rule_needs_all_of_its_evidence(#[case] id: &str, #[case] kind: SymptomKind, #[case] evidence: Value) {
+    let kinds = [kind];
+    assert_eq!(ids(&findings(PASSWORD, &evidence, &kinds)), [id]);
+    for key in evidence.as_object().unwrap().keys() {
+        let mut less = evidence.clone();
+        less.as_object_mut().unwrap().remove(key);
+        assert_eq!(ids(&findings(PASSWORD, &less, &kinds)), ["cause-unknown"], "without {key}");
+    }
+}
+
+#[rstest]
+#[case(PASSWORD, json!({"/shards/0/config_file": ""}), &["config-file-not-read"])]
+#[case("args: [--include, /conf/redis.conf]", json!({"/shards/0/config_file": ""}), &[])]
+#[case("args: [/conf/redis.conf, --maxmemory, 1m]", json!({"/shards/0/config": {"maxmemory": "1000000"}}), &["setting-without-effect"])]
+#[case("args: [/conf/redis.conf]", json!({"/shards/0/config": {"maxmemory": "1048576"}}), &[])]
+#[case("env: [{name: REDIS_PASSWORD, value: example}]", json!({}), &["variable-without-effect"])]
+#[case("env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, $(REDIS_PASSWORD)]", json!({}), &[])]
+fn configuration_without_effect_is_reported(#[case] fields: &str, #[case] changes: Value, #[case] expected: &[&str]) {
+    assert_eq!(ids(&findings(fields, &changes, &[])), expected);
+}
+
+#[test]
+fn consequences_fold_into_their_cause_with_the_worst_severity() {
+    let kinds = [Kind::NoMaster, Kind::Crash, Kind::Crash, Kind::SentinelWithoutMaster].map(problem);
+    let found = findings(PASSWORD, &json!({"REDIS/state": {"crashing": "exit 1"}}), &kinds);
+    assert_eq!((ids(&found), found[0].severity), (vec!["container-does-not-start"], Severity::Error));
+}
+
+#[rstest]
+#[case("rollout", "Recreate")]
+#[case("pod-deleted", "Use a StatefulSet")]
+fn the_fix_for_overlapping_pods_depends_on_the_event(#[case] event: &str, #[case] fix: &str) {
+    let found = findings(PASSWORD, &json!({"/event": event, "/logs/0/lines": saved_at(6)}), &[LOST]);
+    assert!(found[0].fix.as_ref().unwrap().text.contains(fix), "{found:?}");
+}
