@@ -9,6 +9,7 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// The file's name in the current folder.
@@ -32,6 +33,24 @@ pub struct Config {
     /// Name → where its features and manifests lie.
     #[serde(default)]
     pub systems: BTreeMap<String, SystemPaths>,
+    /// Path → what `verify` requires of each Redis at or below it.
+    #[serde(default)]
+    pub limits: BTreeMap<PathBuf, PathLimits>,
+}
+
+/// `--require`, `--max-outage` and `--max-loss` for one path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct PathLimits {
+    pub(crate) require: Vec<String>,
+    #[serde(deserialize_with = "duration")]
+    pub(crate) max_outage: Option<Duration>,
+    #[serde(deserialize_with = "duration")]
+    pub(crate) max_loss: Option<Duration>,
+}
+
+fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    crate::time::duration(&String::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
 }
 
 /// How registries are reached, and how much is kept of what they send.
@@ -87,7 +106,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `images:` (image: program), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
+        "{place}: {problem}; a config file has `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
     )]
     Invalid {
         /// File, line and column.
@@ -155,6 +174,9 @@ impl Config {
             system.features = existing(folder, &system.features, path, format!("systems.{name}.features"))?;
             system.manifests = existing(folder, &system.manifests, path, format!("systems.{name}.manifests"))?;
         }
+        for (manifests, limits) in std::mem::take(&mut config.limits) {
+            config.limits.insert(existing(folder, &manifests, path, "limits".into())?, limits);
+        }
         Ok(config)
     }
 
@@ -208,6 +230,7 @@ mod tests {
     #[case::unknown_server("mcp:\n  postgress: {}\n", "c.yaml:2:", "pdf-generator")]
     #[case::unknown_placeholder("mcp:\n  minio:\n    environment:\n      A: '{hots}'\n", "c.yaml:", "unknown placeholder {hots}")]
     #[case::unquoted_placeholder("mcp:\n  minio:\n    environment:\n      A: {host}\n", "c.yaml:", "needs quotes")]
+    #[case::no_time("limits:\n  k8s:\n    max-outage: soon\n", "c.yaml", "such as 15s")]
     #[case::no_map("- a\n", "c.yaml:1:", "")]
     #[case::no_yaml("images: [\n", "c.yaml:", "")]
     #[case::same_key_twice("images: {}\nimages: {}\n", "c.yaml:2:1", "images")]

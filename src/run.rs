@@ -244,6 +244,7 @@ impl Runner {
             evidence: None,
             history: None,
             survival: None,
+            retried: None,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Writes and reads times of the wall clock, always in UTC; it measures nothing and waits for nothing.
 
-use k8s_openapi::jiff::{Timestamp, fmt::strtime};
+use k8s_openapi::jiff::{SignedDuration, Timestamp, fmt::strtime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// `2026-01-31T12:00:00.250Z`: as evidence and reports have it.
@@ -28,6 +28,11 @@ pub fn written(time: SystemTime, format: &str) -> String {
 pub fn read(text: &str) -> Option<SystemTime> {
     let seconds = u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok()?;
     Some(UNIX_EPOCH + Duration::from_secs(seconds))
+}
+
+/// Reads a length of time: `15s`, `500ms`, `1m30s`.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    text.parse::<SignedDuration>().and_then(Duration::try_from).map_err(|_| "expected a time with a unit, such as 15s or 500ms".into())
 }
 
 #[cfg(test)]

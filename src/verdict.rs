@@ -5,8 +5,10 @@ mod cause;
 pub mod change;
 mod exit;
 pub mod finding;
+mod findings;
 mod guarantee;
 pub mod history;
+mod limits;
 mod mutation;
 pub mod survival;
 
@@ -15,9 +17,12 @@ pub(crate) use blocked::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
 pub use exit::{Ending, Exit};
+pub use findings::Reported;
+pub(crate) use findings::SURVIVAL;
 pub use guarantee::{Counts, Guarantee, Standing};
 pub use history::History;
 use history::Span;
+pub(crate) use limits::Limits;
 pub use mutation::{Fate, MutantResult, Mutation};
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
@@ -107,6 +112,9 @@ pub struct ScenarioResult {
     /// What became of acknowledged writes, where that was the question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survival: Option<Box<survival::Survival>>,
+    /// Why the first attempt gave no verdict, if the scenario ran twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried: Option<String>,
 }
 
 /// One step of a finished scenario.

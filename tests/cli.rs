@@ -59,6 +59,8 @@ fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
 #[case::unknown_format(&["verify", "mcp", "--report", "xunit=a.xml"], "there is no format xunit")]
 #[case::report_without_file(&["verify", "mcp", "--report", "junit"], "junit=report.xml")]
 #[case::report_with_empty_file(&["verify", "mcp", "--report", "junit="], "junit=FILE")]
+#[case::time_without_unit(&["verify", "k8s/mcp", "--max-outage", "15"], "such as 15s")]
+#[case::negative_time(&["verify", "k8s/mcp", "--max-loss=-1s"], "such as 15s")]
 #[case::no_jobs(&["verify", "mcp", "--jobs", "0"], "1..=256")]
 #[case::no_repetitions(&["verify", "mcp", "--repeat", "0"], "1..=100000")]
 #[case::tags(&["verify", "mcp", "--tags", "@a andd @b"], "for example")]

@@ -10,6 +10,7 @@ mod home;
 mod image;
 mod images;
 mod keep;
+mod limits;
 mod mutate;
 mod output;
 #[cfg(test)]

@@ -129,6 +129,7 @@ impl Session {
             required: Vec::new(),
             chosen_by: what.chosen_by(config),
             limited_by: what.limited_by(),
+            unmeasured: None,
             bug: panics::any(),
             verdict,
         }

@@ -2,6 +2,7 @@
 
 use super::{
     Arguments, Problem, keep,
+    limits::{self, LimitFlags},
     output::{print, tell},
     progress::shown,
     report_file::{ReportFile, among},
@@ -61,6 +62,9 @@ pub(super) struct Verify {
     #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events(), hide_possible_values = true)]
     required: Vec<Event>,
 
+    #[command(flatten)]
+    limits: LimitFlags,
+
     /// Also write a report to a file, such as html=report.html. Formats: text, json, junit, html, messages, github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(FORMATS, "junit=report.xml"))]
     reports: Vec<ReportFile<Run>>,
@@ -90,14 +94,11 @@ fn crowded(verdict: &Verdict) -> Option<String> {
 impl Verify {
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
-        self.what.names(&arguments.config()?)?;
+        let config = arguments.config()?;
+        self.what.names(&config)?;
+        limits::check(&config)?;
         if let Some(event) = self.required.iter().find(|event| !self.events.is_empty() && !self.events.contains(event)) {
             return Err(Problem::usage(format!("--require {event} needs that event: add --event {event}")));
-        }
-        if self.events == [Event::Failover] {
-            return Err(Problem::usage(
-                "a path has no test of a failover; test a Redis with Sentinels by: redis-conformance verify aikernel --manifests PATH",
-            ));
         }
         self.reports.iter().try_for_each(ReportFile::check)
     }
@@ -127,7 +128,8 @@ impl Verify {
         let took = session.finish();
         let mut run = session.run(&self.what, arguments.config.as_deref(), took, verdict);
         (run.strict, run.required) = (self.strict, self.required.clone());
-        run.limited_by.extend(self.limits());
+        run.limited_by.extend(self.selection());
+        self.limits.enforce(&mut run, &session, &config, |event| self.events.is_empty() || self.events.contains(&event));
         let reported = self.report(&run, arguments);
         if reported.is_ok() {
             tell(&format!("evidence: {}", nearby(session.folder())));
@@ -139,7 +141,7 @@ impl Verify {
     }
 
     /// The arguments that choose some of the scenarios, written for a shell.
-    fn limits(&self) -> impl Iterator<Item = String> {
+    fn selection(&self) -> impl Iterator<Item = String> {
         let tags = self.tags.iter().map(|tags| ("--tags", format!("'{tags}'")));
         let events = self.events.iter().map(|event| ("--event", event.to_string()));
         tags.chain(events).flat_map(|(name, value)| [name.to_owned(), value])

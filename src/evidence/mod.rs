@@ -2,6 +2,7 @@
 
 mod clock;
 mod diagnose;
+mod excerpt;
 mod folder;
 mod recorded;
 mod slug;

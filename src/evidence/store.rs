@@ -1,6 +1,6 @@
 //! The folder of a run: checked before anything starts, locked while it runs, and old ones removed.
 
-use super::{Clock, Evidence, EvidenceError, slug};
+use super::{Clock, Evidence, EvidenceError, excerpt, slug};
 use crate::{
     redact::Redactor,
     verdict::{Outcome, ScenarioResult},
@@ -169,12 +169,19 @@ pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => *reason = clean(reason),
     }
     let causes = result.cause.iter_mut().flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
-    for told in causes.chain(&mut result.notes) {
+    for told in causes.chain(&mut result.notes).chain(&mut result.retried) {
         *told = clean(told);
     }
+    let places: Vec<_> = result.findings().into_iter().filter_map(|finding| finding.place).collect();
     if let Some(survival) = &mut result.survival {
         let causes = survival.causes.iter_mut().map(|cause| &mut cause.text);
-        causes.chain(&mut survival.reason).for_each(|text| *text = clean(text));
+        let details = &mut survival.details;
+        details.excerpts = places.iter().filter_map(|place| Some((place.to_string(), excerpt::read(place, redactor)?))).collect();
+        let findings = details.findings.iter_mut().flat_map(|finding| {
+            finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
+        });
+        let others = [&mut survival.reason, &mut details.stalled, &mut details.clients].into_iter().flatten();
+        causes.chain(findings).chain(others).for_each(|text| *text = clean(text));
     }
     for step in &mut result.steps {
         step.text = clean(&step.text);
@@ -254,5 +261,24 @@ mod tests {
             })
             .collect();
         assert_eq!(names, ["MCP-P5-the-pod-dies-1", "MCP-P5-the-pod-dies-2", "MCP-P5-the-pod-dies-3"]);
+    }
+
+    #[test]
+    fn findings_and_retries_are_redacted() {
+        use crate::verdict::{
+            Verdict,
+            finding::{Fix, Severity},
+            survival::{Event, Fate, Survival},
+        };
+        let secret = "hunter22";
+        let mut survival = Survival::sample(Event::Failover, Fate::Loses, None).with("a", Severity::Error, secret);
+        survival.details.stalled = Some(secret.into());
+        survival.details.findings[0].evidence.push(secret.into());
+        survival.details.findings[0].fix = Some(Fix { text: secret.into(), verified: false, safe_for_existing_data: true });
+        let mut result = ScenarioResult { retried: Some(secret.into()), ..Verdict::of_events([survival]).scenarios.remove(0) };
+        let redactor = Redactor::default();
+        redactor.secret(secret.as_bytes());
+        redact(&redactor, &mut result);
+        assert!(!format!("{result:?}").contains(secret), "{result:?}");
     }
 }

@@ -1,6 +1,6 @@
-//! What a green verdict does not say by itself: refuted claims of a document, and the use of our example servers. It renders nothing.
+//! What a green verdict does not say by itself: retries, refuted claims of a document, and the use of our example servers. It renders nothing.
 
-use crate::verdict::{Guarantee, Outcome, REFUTED};
+use crate::verdict::{Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sentences with the guarantees that they are about.
@@ -9,8 +9,10 @@ type Lines<'g, 'v> = Vec<(Vec<&'g Guarantee<'v>>, &'v str)>;
 /// The sections that have lines, each with its title.
 pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator<Item = (&'static str, Lines<'g, 'v>)> {
     let (mut refuted, mut servers) = (Lines::new(), BTreeMap::<&str, Vec<_>>::new());
+    let mut retried = Lines::new();
     for guarantee in guarantees {
         let scenarios = || guarantee.scenarios.iter().copied();
+        retried.extend(scenarios().filter_map(|scenario| Some((vec![guarantee], scenario.retried.as_deref()?))));
         let claims: BTreeSet<&str> =
             scenarios().flat_map(|scenario| &scenario.notes).filter_map(|note| note.strip_prefix(REFUTED)).collect();
         refuted.extend(claims.into_iter().map(|claim| (vec![guarantee], claim)));
@@ -22,7 +24,19 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
     // It is the backend of a test tenant, and replaces none of the user's images.
     servers.remove("object-store");
     let servers = servers.into_iter().map(|(server, guarantees)| (guarantees, server)).collect();
-    [("Where the document is wrong", refuted), ("Tested with our example servers, not with your images", servers)]
-        .into_iter()
-        .filter(|(_, lines)| !lines.is_empty())
+    [
+        ("Retried: the first attempt gave no verdict", retried),
+        ("Where the document is wrong", refuted),
+        ("Tested with our example servers, not with your images", servers),
+    ]
+    .into_iter()
+    .filter(|(_, lines)| !lines.is_empty())
+}
+
+/// The log of a scenario in formats that list tests: its retry, measurements, findings and notes.
+pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
+    let retried = scenario.retried.iter().map(|why| format!("retried: {why}"));
+    let measured = scenario.survival.as_deref().into_iter().flat_map(super::survival::details);
+    let findings = verdict.findings_of(scenario);
+    retried.chain(measured).chain(findings.iter().map(ToString::to_string)).chain(scenario.notes.iter().cloned()).collect()
 }

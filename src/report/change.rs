@@ -2,12 +2,14 @@
 
 use super::{
     Style,
+    diagnostic::{self, references},
     json::{SCHEMA, exit, tool},
     style::{Paint, harmless},
 };
 use crate::verdict::{
     Exit,
     change::{Change, Changes, Found, Turn},
+    survival::{Event, Fate},
 };
 use serde_json::json;
 use std::fmt::Write as _;
@@ -35,9 +37,17 @@ pub struct Compared {
 
 /// `keeps all writes → LOSES writes`, or what it is beside its base.
 pub(super) fn turned(change: &Change) -> String {
-    let told = |found: Option<_>| found.map_or_else(String::new, |found: Found| found.to_string());
+    let is_failover = [Event::Failover, Event::MasterIsolated].iter().any(|event| event.words() == change.what);
+    let told = |found: Option<Found>| match found {
+        Some(Found::Fate(Fate::Waits)) if is_failover => "waits for its master, then keeps all writes".into(),
+        Some(found) => found.to_string(),
+        None => String::new(),
+    };
     let (before, after) = (told(change.before), if change.is_blocked() { "BLOCKED".into() } else { told(change.after) });
     match change.turn {
+        Turn::Worse if !change.fate_got_worse() => format!("NEW ERROR; {after}"),
+        Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
+        Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
         Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
         Turn::New | Turn::NewAndBad => format!("{after} (new)"),
         Turn::AsBad => format!("{after}, as before"),
@@ -54,6 +64,7 @@ struct Row {
     words: String,
     why: String,
     turn: Turn,
+    findings: Vec<usize>,
 }
 
 /// The rows of a Redis or a document; `is_all` if nothing else is to be told of it.
@@ -62,19 +73,17 @@ fn rows(changes: &[&Change], is_all: bool) -> Vec<Row> {
     let mut last: &[String] = &[];
     for change in changes {
         let words = turned(change);
-        let is_alike = change.why == last && rows.last().is_some_and(|row| row.words == words);
+        let is_alike = change.why == last && rows.last().is_some_and(|row| row.words == words && row.findings == change.findings);
         if let Some(row) = rows.last_mut().filter(|_| is_alike) {
             row.what = format!("{}, {}", row.what, what(change));
             continue;
         }
         let why = match change.turn {
             Turn::Gone | Turn::Better => String::new(),
-            _ if change.why.is_empty() => String::new(),
-            _ if change.why == last => "for the same reason".into(),
             _ => change.why.join("; "),
         };
         last = &change.why;
-        rows.push(Row { what: what(change), words, why, turn: change.turn });
+        rows.push(Row { what: what(change), words, why, turn: change.turn, findings: change.findings.clone() });
     }
     if let ([row], [first, _, ..], true) = (rows.as_mut_slice(), changes, is_all)
         && matches!(first.after.or(first.before), Some(Found::Fate(_)))
@@ -128,7 +137,11 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
         let rows = rows(&differs, same.is_empty());
         let width = rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for row in rows {
-            let why = if row.why.is_empty() { String::new() } else { format!(": {}", row.why) };
+            let why = match row.why.as_str() {
+                _ if !row.findings.is_empty() && row.turn != Turn::Unknown => format!(" {}", references(&row.findings)),
+                "" => String::new(),
+                why => format!(": {why}"),
+            };
             let words = harmless(&format!("{}{why}", row.words)).replace('\n', "\n    ");
             // What is long has a line of its own.
             let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
@@ -140,6 +153,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, format!("as good as before: {what}")));
         }
     }
+    out.extend(changes.findings.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)));
     for reason in &changes.undecided {
         let _ = writeln!(out, "\n{} {}", style.paint(Paint::Odd, "not decided:"), harmless(reason));
     }
@@ -179,6 +193,11 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
             let _ = writeln!(out, "| {name} | {} | {words} | {} |", plain(&row.what), plain(&row.why));
         }
     }
+    if !changes.findings.is_empty() {
+        out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
+        out.extend(changes.findings.iter().map(|reported| format!("* {}\n", plain(&reported.finding.to_string()))));
+        out.push_str("\n</details>\n");
+    }
     let same = changes.turned(&[Turn::Same]).count();
     if same > 0 {
         let _ = writeln!(out, "\nAs good as before: {same} {}.", if same == 1 { "other result" } else { "other results" });
@@ -214,6 +233,7 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         "strict": compared.strict,
         "exit": exit(&changes.exit(compared.strict)),
         "changes": changes.changes,
+        "findings": changes.findings,
         "undecided": changes.undecided,
         "remarks": changes.remarks,
     });
@@ -285,9 +305,13 @@ mod tests {
     fn the_terminal_shows_what_differs_and_why() {
         let expected = "
 StatefulSet shop/redis in k8s
-  pod deleted  keeps all writes → LOSES writes: the data directory /data is an emptyDir (redis.yaml:23)
-  node lost    waits for its node, then keeps all writes → LOSES writes: for the same reason
+  pod deleted  keeps all writes → LOSES writes [1]
+  node lost    waits for its node, then keeps all writes → LOSES writes [1]
   as good as before: container killed
+
+[1] warning[survival] StatefulSet shop/redis
+    the data directory /data is an emptyDir
+      --> redis.yaml:23:9
 
 Remarks
   <b>@all</b> | [x](http://a)

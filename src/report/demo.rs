@@ -5,7 +5,7 @@ use super::{
     causes::told as because,
     html::seen,
     style::{Paint, first_large, harmless, seconds},
-    survival::so_far,
+    survival::{details, so_far},
     terminal::sign,
 };
 use crate::verdict::{Outcome, ScenarioResult, Standing, history::EventKind};
@@ -105,17 +105,17 @@ impl Narrator {
         let standing = result.outcome.standing();
         let (_, paint) = sign(standing);
         let said = match (&result.survival, &result.outcome) {
-            (Some(survival), _) => {
-                let why: Vec<String> = survival.causes.iter().map(|cause| harmless(&cause.to_string())).collect();
-                let why = if why.is_empty() { String::new() } else { format!(", because {}", why.join("; ")) };
-                format!("{}{why}.", so_far(survival, &self.style))
-            }
+            (Some(survival), _) => format!("{}.", so_far(survival, standing, &self.style)),
             (None, Outcome::Passed) => self.style.paint(paint, "The promise is kept."),
             (None, _) if result.is_blocked() => self.style.paint(paint, format!("Blocked by another fault: {}", harmless(because(result)))),
             (None, Outcome::Failed { .. }) => self.style.paint(paint, format!("The promise is broken: {}", harmless(because(result)))),
             (None, _) => self.style.paint(paint, format!("Not tested: {}", harmless(because(result)))),
         };
         let mut lines = vec![String::new(), format!("  {said}")];
+        let measured = result.survival.as_deref().into_iter().flat_map(details);
+        for text in measured.chain(result.findings().iter().map(ToString::to_string)) {
+            lines.extend(harmless(&text).lines().map(|line| format!("    {line}")));
+        }
         if let Some(history) = &result.history {
             let master = history.events.iter().rev().find(|event| event.kind == EventKind::Writable);
             let all = [Some(seen(history)), master.map(|event| format!("at the end {}", event.what))];

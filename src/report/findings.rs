@@ -9,9 +9,9 @@ use super::{
 use crate::{
     manifest::Place,
     verdict::{
-        Standing,
+        Reported, SURVIVAL, Standing,
         change::{Change, Turn},
-        survival::{Event, Fate, Outcome, Survival, Survivals},
+        finding::Severity,
     },
 };
 use serde_json::{Value, json};
@@ -20,43 +20,46 @@ use std::path::Path;
 
 /// Something to be seen beside a line.
 pub(super) struct Finding {
-    /// What it is about: `HA-4`, or `survival`.
+    /// What it is about: `HA-4`, or the id of a finding.
     rule: String,
     text: String,
     place: Place,
     /// It makes the run fail.
     is_error: bool,
+    /// With the rule and the file, it identifies the finding from run to run.
+    identity: String,
 }
-
-/// What is about a Redis and no promise of a document.
-const SURVIVAL: &str = "survival";
 
 fn finding(rule: &str, text: &str, place: Option<&Place>, system: &str, is_error: bool) -> Finding {
     // Some readers take nothing without a line.
     let place = place.cloned().unwrap_or_else(|| Place::of_file(system));
-    Finding { rule: rule.to_owned(), text: harmless(text), place, is_error }
+    Finding { rule: rule.to_owned(), text: harmless(text), place, is_error, identity: without_names(&harmless(text)) }
+}
+
+/// The findings about Redis. `fails` says whether the one at an index makes the run fail.
+fn of_rules(all: &[Reported], fails: impl Fn(usize) -> bool) -> Vec<Finding> {
+    let file = |one: &Reported| one.finding.place.clone().unwrap_or_else(|| Place::of_file(&one.system)).file;
+    let key = |one: &Reported| (one.finding.id.clone(), one.finding.subject.clone(), file(one));
+    let note = |(index, reported): (usize, &Reported)| {
+        let Reported { finding: found, system, .. } = reported;
+        let events: Vec<String> = found.events.iter().map(|event| event.words()).collect();
+        let events = if events.is_empty() { String::new() } else { format!(" ({})", events.join(", ")) };
+        let mut text = format!("{}{events}: {}", if found.subject.is_empty() { "Redis" } else { &found.subject }, found.text);
+        text.extend(found.notes().map(|(name, note)| format!("\n{name}: {note}")));
+        // Readers drop findings that share a fingerprint, so several in one file are numbered.
+        let above = all.iter().filter(|other| key(other) == key(reported) && other.finding.place < found.place).count();
+        Finding { identity: format!("{}\n{above}", found.subject), ..finding(&found.id, &text, found.place.as_ref(), system, fails(index)) }
+    };
+    all.iter().enumerate().map(note).collect()
 }
 
 /// What a run found: each cause of a loss, and each reason for which promises do not hold.
 pub(super) fn of_run(run: &Run) -> Vec<Finding> {
-    let mut all = Vec::new();
-    for redis in run.verdict.survivals() {
-        for (number, cause) in redis.causes.iter().enumerate() {
-            let bad: Vec<(&Event, &Outcome<'_>)> = redis
-                .results
-                .iter()
-                .filter(|(_, result)| matches!(result.fate, Fate::Loses | Fate::NeverStarts) && result.causes.contains(&number))
-                .collect();
-            if bad.is_empty() {
-                continue;
-            }
-            let events: Vec<String> = bad.iter().map(|(event, _)| event.words()).collect();
-            let what = if bad.iter().all(|(_, result)| result.fate == Fate::NeverStarts) { "does not start" } else { "loses writes" };
-            let text = format!("{} {what} ({}): {}", super::survival::name(&redis), events.join(", "), cause.text);
-            let is_error = bad.iter().any(|(event, _)| run.required.contains(event) || breaks(run, &redis, **event));
-            all.push(finding(SURVIVAL, &text, cause.place.as_ref(), redis.system, is_error));
-        }
-    }
+    let (findings, survivals) = (run.verdict.findings(), run.verdict.survivals());
+    let results = survivals.iter().flat_map(|redis| &redis.results);
+    let lost = results.filter(|(event, result)| run.required.contains(event) && result.worst.loses());
+    let required: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(&findings)).collect();
+    let mut all = of_rules(&findings, |index| findings[index].finding.severity == Severity::Error || required.contains(&index));
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !super::survival::tells(guarantee));
     for reason in reasons(&guarantees).iter().filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken)) {
@@ -71,20 +74,10 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     all
 }
 
-/// Whether what the event does to the Redis breaks a promise of the manifests.
-fn breaks(run: &Run, redis: &Survivals<'_>, event: Event) -> bool {
-    run.verdict.scenarios.iter().any(|scenario| {
-        let is_it = |survival: &Survival| (survival.redis.as_str(), survival.event) == (redis.redis, event);
-        scenario.system == redis.system
-            && scenario.outcome.standing() == Standing::Violated
-            && scenario.survival.as_deref().is_some_and(is_it)
-    })
-}
-
 /// What a change makes worse, and what is bad without it. Events that one reason treats alike share a finding.
 pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
     let bad = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
-    let changes: Vec<&Change> = compared.changes.turned(&bad).collect();
+    let (changes, explained): (Vec<&Change>, Vec<&Change>) = compared.changes.turned(&bad).partition(|change| change.findings.is_empty());
     let alike = |one: &&Change, other: &&Change| {
         !one.why.is_empty() && (&one.system, &one.subject, &one.why, one.turn) == (&other.system, &other.subject, &other.why, other.turn)
     };
@@ -95,14 +88,18 @@ pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
         let text = format!("{}, {}: {}{why}", first.subject, what.join(", "), super::change::turned(first));
         finding(SURVIVAL, &text, first.place.as_ref(), &first.system, first.turn.fails(compared.strict))
     };
-    changes.chunk_by(alike).map(of).collect()
+    let fails = |index| explained.iter().any(|change| change.turn.fails(compared.strict) && change.findings.contains(&index));
+    let mut all = of_rules(&compared.changes.findings, fails);
+    all.extend(changes.chunk_by(alike).map(of));
+    all.sort_by_key(|finding| !finding.is_error);
+    all
 }
 
 /// Commands by which a job of GitHub puts notes beside lines; they are obeyed on its standard output.
 pub(super) fn github(findings: &[Finding]) -> String {
     let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
-    let line = |Finding { rule, text, place, is_error }: &Finding| {
+    let line = |Finding { rule, text, place, is_error, .. }: &Finding| {
         let kind = if *is_error { "error" } else { "warning" };
         let (file, line) = (property(&nearby(&place.file)), place.line.max(1));
         format!("::{kind} file={file},line={line},title={}::{}\n", property(&format!("Redis: {rule}")), data(text))
@@ -148,7 +145,7 @@ pub(super) fn sarif(findings: &[Finding]) -> String {
 
 /// The same finding has the same one in the next run, though lines, times and counts differ.
 fn fingerprint(finding: &Finding) -> String {
-    let known = format!("{}\n{}\n{}", finding.rule, nearby(&finding.place.file), without_names(&finding.text));
+    let known = format!("{}\n{}\n{}", finding.rule, nearby(&finding.place.file), finding.identity);
     format!("{:x}", Sha256::digest(known))[..32].to_owned()
 }
 
@@ -165,7 +162,10 @@ fn uri(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{Outcome, ScenarioResult, Verdict};
+    use crate::verdict::{
+        Outcome, ScenarioResult, Verdict,
+        survival::{Event, Fate, Survival},
+    };
 
     /// A Redis that loses writes at two events for one reason, and a promise that does not hold.
     fn run() -> Run {
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn each_finding_is_one_command_whatever_its_text_says() {
-        let expected = "::error file=redis.yaml,line=23,title=Redis%3A survival::StatefulSet shop/redis loses writes (pod deleted, node lost): the data directory is an emptyDir
+        let expected = "::error file=redis.yaml,line=23,title=Redis%3A survival::StatefulSet shop/redis (pod deleted, node lost): the data directory is an emptyDir
 ::error file=a b/redis%2C1.yaml,line=7,title=Redis%3A HA-4::HA-4: lost 9%25,%0A::error::no
 ";
         assert_eq!(github(&of_run(&run())), expected);
@@ -197,5 +197,16 @@ mod tests {
         assert_eq!(results[1]["locations"][0]["physicalLocation"]["artifactLocation"]["uri"], "a%20b/redis%2C1.yaml");
         assert_eq!(results[1]["partialFingerprints"]["finding/v1"], quality[1]["fingerprint"]);
         assert_ne!(quality[0]["fingerprint"], quality[1]["fingerprint"]);
+    }
+
+    #[test]
+    fn a_fingerprint_depends_on_neither_wording_nor_line() {
+        let of = |id, text, line| {
+            let mut survival = Survival::sample(Event::Rollout, Fate::Loses, None).with(id, Severity::Error, text);
+            survival.details.findings[0].place = Some(Place { line, ..Place::of_file("redis.yaml") });
+            fingerprint(&of_run(&Run { verdict: Verdict::of_events([survival]), ..Run::sample() })[0])
+        };
+        assert_eq!(of("a", "one", 1), of("a", "another", 2));
+        assert_ne!(of("a", "one", 1), of("b", "one", 1));
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         "exit": exit(&run.exit()),
         "counts": verdict.counts(),
         "guarantees": verdict.guarantees(),
+        "findings": verdict.findings(),
         "survival": verdict.survivals(),
         "remarks": verdict.remarks,
     });

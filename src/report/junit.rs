@@ -3,7 +3,7 @@
 use super::{Compared, Run, Style, change::turned, terminal::nearby};
 use crate::verdict::{
     Outcome, ScenarioResult,
-    survival::{Event, Fate, Survival},
+    survival::{Event, Survival},
 };
 use std::{
     fmt::{self, Write as _},
@@ -46,7 +46,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         );
         properties(&mut out, run);
         for scenario in scenarios {
-            case(&mut out, scenario, &run.required);
+            case(&mut out, scenario, run);
         }
         out.push_str("  </testsuite>\n");
     }
@@ -77,6 +77,10 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
         } else if change.turn.is_open() {
             let _ = writeln!(out, r#"      <skipped message="{}">{}</skipped>"#, Xml(&words), Xml(&why));
         }
+        let findings: Vec<String> = change.findings.iter().map(|&index| compared.changes.findings[index].finding.to_string()).collect();
+        if !findings.is_empty() {
+            let _ = writeln!(out, "      <system-out>{}</system-out>", Xml(&findings.join("\n")));
+        }
         out.push_str("    </testcase>\n");
     }
     for reason in &compared.changes.undecided {
@@ -99,17 +103,18 @@ fn properties(out: &mut String, run: &Run) {
 /// What a passed scenario shows to be lost at an event that every Redis must survive.
 fn lost<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Survival> {
     let survival = scenario.survival.as_deref().filter(|survival| required.contains(&survival.event))?;
-    (scenario.outcome == Outcome::Passed && matches!(survival.fate, Fate::Loses | Fate::NeverStarts)).then_some(survival)
+    (scenario.outcome == Outcome::Passed && survival.loses()).then_some(survival)
 }
 
 /// `StatefulSet shop/redis pod-deleted: loses; 300 of 300 writes lost; the data directory /data is an emptyDir (redis.yaml:23)`.
 fn words(survival: &Survival) -> String {
     let writes = format!("{} of {} writes lost", survival.lost, survival.acknowledged);
-    let told = std::iter::once(writes).chain(survival.causes.iter().map(ToString::to_string)).collect::<Vec<_>>();
+    let in_flight = survival.lost_in_flight().map(|writes| format!("{} lost during the event", writes.lost));
+    let told = std::iter::once(writes).chain(in_flight).chain(survival.causes.iter().map(ToString::to_string)).collect::<Vec<_>>();
     format!("{} {}: {}; {}", survival.redis, survival.event, survival.fate, told.join("; "))
 }
 
-fn case(out: &mut String, scenario: &ScenarioResult, required: &[Event]) {
+fn case(out: &mut String, scenario: &ScenarioResult, run: &Run) {
     let repetition = if scenario.repetition > 1 { format!(" #{}", scenario.repetition) } else { String::new() };
     let _ = writeln!(
         out,
@@ -125,7 +130,7 @@ fn case(out: &mut String, scenario: &ScenarioResult, required: &[Event]) {
     };
     match &scenario.outcome {
         Outcome::Passed => {
-            if let Some(survival) = lost(scenario, required) {
+            if let Some(survival) = lost(scenario, &run.required) {
                 let message = format!("--require {}: {}", survival.event, words(survival));
                 element("failure", "lost", &message, &told(scenario, "", &message));
             }
@@ -141,7 +146,7 @@ fn case(out: &mut String, scenario: &ScenarioResult, required: &[Event]) {
     }
     let fixtures = scenario.fixtures.iter().map(|fixture| format!("with fixture {fixture}"));
     let survival = scenario.survival.iter().map(|survival| words(survival));
-    let told: Vec<String> = survival.chain(scenario.notes.iter().cloned()).chain(fixtures).collect();
+    let told: Vec<String> = survival.chain(super::caveats::log(&run.verdict, scenario)).chain(fixtures).collect();
     if !told.is_empty() {
         let _ = writeln!(out, "      <system-out>{}</system-out>", Xml(&told.join("\n")));
     }
@@ -187,7 +192,7 @@ impl fmt::Display for Xml<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::Verdict;
+    use crate::verdict::{Verdict, survival::Fate};
 
     #[test]
     fn a_loss_at_a_required_event_is_a_failure() {

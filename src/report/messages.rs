@@ -61,7 +61,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         });
         messages.push(json!({ "testCase": { "id": format!("{id}/test"), "pickleId": format!("{id}/pickle"), "testSteps": steps.collect::<Vec<_>>() } }));
     }
-    messages.extend(cases().flat_map(|(_, case)| tried(case, &at)));
+    messages.extend(cases().flat_map(|(_, case)| tried(run, case, &at)));
     let ending = run.exit();
     messages
         .push(json!({ "testRunFinished": { "timestamp": at(run.took), "success": ending.exit.code() == 0, "message": ending.reason } }));
@@ -121,16 +121,17 @@ fn gherkin(document: &[Guarantee<'_>], rules: &[Rule<'_>]) -> Value {
 }
 
 /// From the beginning of a scenario to its end, with what was measured.
-fn tried(Case { id, scenario, steps }: &Case<'_>, at: &impl Fn(Duration) -> Value) -> Vec<Value> {
+fn tried(run: &Run, Case { id, scenario, steps }: &Case<'_>, at: &impl Fn(Duration) -> Value) -> Vec<Value> {
+    let log = super::caveats::log(&run.verdict, scenario);
     let (mut now, case) = (scenario.started, format!("{id}/try"));
     let mut messages =
         vec![json!({ "testCaseStarted": { "id": case, "testCaseId": format!("{id}/test"), "timestamp": at(now), "attempt": 0 } })];
     for (number, step) in steps.iter().enumerate() {
         let test = format!("{id}/test/{number}");
         messages.push(json!({ "testStepStarted": { "testCaseStartedId": case, "testStepId": test, "timestamp": at(now) } }));
-        if number + 1 == steps.len() && !scenario.notes.is_empty() {
+        if number + 1 == steps.len() && !log.is_empty() {
             messages.push(json!({ "attachment": {
-                "body": scenario.notes.join("\n"), "contentEncoding": "IDENTITY", "mediaType": "text/x.cucumber.log+plain",
+                "body": log.join("\n"), "contentEncoding": "IDENTITY", "mediaType": "text/x.cucumber.log+plain",
                 "testCaseStartedId": case, "testStepId": test, "timestamp": at(now),
             } }));
         }

@@ -5,6 +5,7 @@ mod caveats;
 mod change;
 mod compat;
 mod demo;
+mod diagnostic;
 mod event;
 mod findings;
 mod html;
@@ -62,6 +63,9 @@ pub struct Run {
     /// Arguments that left out a part of what the systems promise: `--guarantee HA-4`.
     #[serde(default)]
     pub limited_by: Vec<String>,
+    /// Why a limit could not be checked on any Redis.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmeasured: Option<String>,
     /// A bug of ours was met on the way.
     #[serde(default)]
     pub bug: bool,
@@ -79,7 +83,10 @@ impl Run {
                 reason: "redis-conformance itself went wrong; what it wrote about it is in the evidence".into(),
             };
         }
-        self.verdict.exit_with(self.strict, &self.required)
+        match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
+            (Ending { exit: Exit::Conformant, .. }, Some(reason)) => Ending { exit: Exit::Undecided, reason: reason.clone() },
+            (ending, _) => ending,
+        }
     }
 }
 
@@ -146,6 +153,7 @@ impl Run {
             required: Vec::new(),
             chosen_by: Vec::new(),
             limited_by: Vec::new(),
+            unmeasured: None,
             bug: false,
             verdict: Verdict::default(),
         }

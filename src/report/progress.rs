@@ -100,7 +100,7 @@ impl Progress {
         let digits = total.to_string().len();
         let number = self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.done));
         if let Some(survival) = &result.survival {
-            return format!("{number} {}", so_far(survival, &self.style));
+            return format!("{number} {}", so_far(survival, standing, &self.style));
         }
         let line = format!("{}  {} {}{told}", result.guarantee, harmless(&result.scenario), seconds(result.took));
         format!("{number} {} {}", self.style.paint(paint, sign), harmless(&line))

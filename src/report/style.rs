@@ -116,6 +116,25 @@ pub(super) fn plural(number: usize, word: &str) -> String {
     if number == 1 { format!("1 {word}") } else { format!("{number} {word}s") }
 }
 
+/// Breaks a text that starts at column `indent` between words, so that it fits `width` columns. Control characters are removed.
+pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for line in harmless(text).trim_end().lines() {
+        let mut used = indent;
+        for (index, word) in line.split(' ').enumerate() {
+            used += 1 + Style::columns(word);
+            match lines.last_mut() {
+                Some(last) if index > 0 && used <= width => last.extend([" ", word]),
+                _ => {
+                    used = indent + Style::columns(word);
+                    lines.push(word.to_owned());
+                }
+            }
+        }
+    }
+    lines.join(&format!("\n{:indent$}", ""))
+}
+
 /// Takes control characters out, so that what a program under test wrote cannot move the reader's cursor.
 pub(super) fn harmless(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()

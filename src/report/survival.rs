@@ -1,17 +1,22 @@
-//! The table of what each Redis keeps, line by line.
+//! The table of what each Redis survives. Its rows refer to numbered findings.
 
 use super::{
     Run, Style,
-    style::{Paint, harmless, plural, seconds},
+    diagnostic::{self, references},
+    style::{Paint, harmless, plural, seconds, wrapped},
 };
 use crate::verdict::{
-    Guarantee, Standing,
-    survival::{Fate, Outcome, Survival, Survivals},
+    Guarantee, Reported, Standing,
+    survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
 };
 use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
-/// Whether the table tells everything about a guarantee, so that no other part of a report needs to. Who wants to know why a test broke needs
-/// its evidence.
+/// Columns of the table.
+const WIDTH: usize = 80;
+/// A longer event name gets its own line.
+const EVENT: usize = 28;
+
+/// Whether the table and the findings say everything about a guarantee. A broken test needs its evidence too.
 pub(super) fn tells(guarantee: &Guarantee<'_>) -> bool {
     guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some()) && guarantee.standing != Standing::Broken
 }
@@ -21,162 +26,225 @@ pub(super) fn name<'s>(redis: &Survivals<'s>) -> &'s str {
     if redis.redis.is_empty() { "Redis" } else { redis.redis }
 }
 
-/// One line of the table.
+/// One row of the table.
 pub(super) struct Row {
     pub event: String,
-    pub fate: Fate,
+    pub paint: Paint,
     pub words: String,
-    /// What is told beside it: how long Redis was down.
-    pub aside: String,
+    /// How long clients could not write.
+    pub down: Option<String>,
+    /// Indices of its findings.
+    pub findings: Vec<usize>,
+    /// Lines below the row.
+    pub details: Vec<String>,
 }
 
-/// The lines of one Redis; events without any difference share one.
-pub(super) fn rows(redis: &Survivals<'_>) -> Vec<Row> {
-    let mut told: BTreeSet<&[usize]> = BTreeSet::new();
-    let alike = |one: &Outcome<'_>, other: &Outcome<'_>| (one.fate, one.reason, &one.causes) == (other.fate, other.reason, &other.causes);
-    let mut results = redis.results.values();
-    let all_alike = redis.results.len() > 1
-        && results.next().is_some_and(|first| {
-            matches!(first.fate, Fate::NeverStarts | Fate::NotTried) && first.acknowledged == 0 && results.all(|other| alike(first, other))
-        });
-    let shown = redis.results.iter().take(if all_alike { 1 } else { usize::MAX });
-    shown
-        .map(|(event, result)| {
-            let causes: Vec<String> = result.causes.iter().map(|&cause| redis.causes[cause].to_string()).collect();
-            let is_new = result.causes.is_empty() || told.insert(&result.causes);
-            let why = match (causes.is_empty(), is_new) {
-                (true, _) => String::new(),
-                (false, true) => format!(": {}", causes.join("; ")),
-                (false, false) => ", for the same reason".to_owned(),
-            };
-            Row {
-                event: match result.compose {
-                    _ if all_alike => "every event".to_owned(),
-                    Some(commands) => format!("{commands} ({})", event.words()),
-                    None => event.words(),
-                },
-                fate: result.fate,
-                words: words(result.fate, result.lost, result.acknowledged, &why, result.reason) + &of_pods(result),
-                aside: result.down_ms.map_or_else(String::new, |down| format!("down {}", seconds(Duration::from_millis(down)))),
-            }
-        })
-        .collect()
+/// The rows of one Redis. If no event got as far as a write, and all for one reason, they share a row.
+pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
+    let row = |(event, result): (&Event, &Outcome<'_>)| {
+        let is_quoted = |reason: &str| result.findings.iter().any(|&index| findings[index].finding.text.contains(reason));
+        let reason = result.reason.filter(|reason| !is_quoted(reason)).map(str::to_owned);
+        Row {
+            event: result.compose.map_or_else(|| event.words(), |commands| format!("{commands} ({})", event.words())),
+            paint: paint(result.worst, result.standing),
+            words: words(result.worst, result.standing),
+            down: result.down_ms.map(down),
+            findings: result.explained_by(findings),
+            details: reason.into_iter().chain(details(result.worst)).collect(),
+        }
+    };
+    let mut rows: Vec<Row> = redis.results.iter().map(row).collect();
+    let unstarted =
+        redis.results.values().all(|result| matches!(result.fate, Fate::NeverStarts | Fate::NotTried) && result.acknowledged == 0);
+    let is_like_first = |row: &Row| (&row.words, &row.findings, &row.details) == (&rows[0].words, &rows[0].findings, &rows[0].details);
+    if unstarted && rows.len() > 1 && rows.iter().all(is_like_first) {
+        rows.truncate(1);
+        rows[0].event = "every event".into();
+    }
+    rows
 }
 
-fn words(fate: Fate, lost: usize, all: usize, why: &str, reason: Option<&str>) -> String {
-    match fate {
-        Fate::Keeps => format!("keeps all {all} writes"),
-        Fate::Waits => format!("waits for its node to return, then keeps all {all} writes"),
-        Fate::Loses if lost == all => format!("LOSES all {all} writes{why}"),
-        Fate::Loses => format!("LOSES {lost} of {all} writes{why}"),
-        Fate::NeverStarts if all > 0 => format!("NEVER STARTS again{why}"),
-        Fate::NeverStarts => format!("NEVER STARTS{why}"),
-        Fate::NotTried => format!("not tried: {}", reason.unwrap_or("the run ended before")),
+fn down(milliseconds: u64) -> String {
+    format!("down {}", seconds(Duration::from_millis(milliseconds)))
+}
+
+fn words(survival: &Survival, standing: Standing) -> String {
+    let (lost, all) = (survival.lost, survival.acknowledged);
+    let keeps = if survival.lost_in_flight().is_some() { format!("keeps {all} earlier writes") } else { format!("keeps all {all} writes") };
+    let fate = match survival.fate {
+        _ if standing == Standing::Broken => return "no verdict".into(),
+        Fate::NeverStarts if all > 0 => return "NEVER STARTS again".into(),
+        Fate::NeverStarts => return "NEVER STARTS".into(),
+        Fate::NotTried if standing == Standing::Violated => return "FAILS before the event".into(),
+        Fate::NotTried => return "not tried".into(),
+        Fate::Keeps => keeps,
+        Fate::Waits if matches!(survival.event, Event::Failover | Event::MasterIsolated) => format!("waits for its master, then {keeps}"),
+        Fate::Waits => format!("waits for its node, then {keeps}"),
+        Fate::Loses if lost == all => format!("LOSES all {all} writes"),
+        Fate::Loses => format!("LOSES {lost} of {all} writes"),
+    };
+    match standing {
+        _ if survival.stays_down() => format!("DOES NOT RECOVER; {fate}"),
+        Standing::Violated if survival.fate != Fate::Loses => format!("FAILS; {fate}"),
+        _ => fate,
     }
 }
 
-/// What one event did, while the run goes on; the table has the causes.
-pub(super) fn so_far(survival: &Survival, style: &Style) -> String {
-    let fate = words(survival.fate, survival.lost, survival.acknowledged, "", survival.reason.as_deref());
-    format!("{}  {}", survival.event.words(), style.paint(paint(survival.fate), harmless(&fate)))
+/// What else was measured, one line each.
+pub(super) fn details(survival: &Survival) -> Vec<String> {
+    let in_flight = survival.lost_in_flight().map(|writes| {
+        let time = if writes.lost_ms < 1000 { format!("{} ms", writes.lost_ms) } else { seconds(Duration::from_millis(writes.lost_ms)) };
+        let lost = plural(writes.lost, "write");
+        match &writes.allowed_by {
+            _ if survival.fate == Fate::Loses => format!("also loses {lost} made during the event"),
+            Some(setting) => format!("loses the last {lost} ({time}), as {setting} allows"),
+            None => format!("LOSES the last {lost} ({time}), more than its settings allow"),
+        }
+    });
+    let others = survival.pods.iter().filter(|(_, fate)| **fate != survival.fate);
+    let others =
+        others.map(|(pod, fate)| format!("{pod}: {}", fate.to_string().replace('-', " "))).reduce(|all, pod| format!("{all}, {pod}"));
+    let stalled = survival.details.stalled.iter().map(|stall| format!("times are unreliable: {stall}"));
+    in_flight.into_iter().chain(survival.details.failovers.iter().map(failover)).chain(others).chain(stalled).collect()
 }
 
-/// Which pods met another fate than the worst one.
-fn of_pods(result: &Outcome<'_>) -> String {
-    let others = result.pods.iter().filter(|(_, fate)| **fate != result.fate);
-    let others: Vec<String> = others.map(|(pod, fate)| format!("{pod}: {}", fate.to_string().replace('-', " "))).collect();
-    match (result.pods.len(), others.is_empty()) {
-        (0 | 1, _) => String::new(),
-        (all, true) => format!(" (each of {all} pods)"),
-        (_, false) => format!(" ({})", others.join(", ")),
+fn failover(failover: &Failover) -> String {
+    let Failover { fault, old_master, new_master, .. } = failover;
+    let rejoined = if failover.rejoined { "rejoined" } else { "DID NOT REJOIN" };
+    let parts = [
+        Some(format!("{} took over", new_master.as_deref().unwrap_or("no replica"))),
+        Some(failover.down_ms.map_or_else(|| "clients stayed down".into(), down)),
+        Some(format!("{} lost", plural(failover.lost, "write"))),
+        Some(if failover.two_masters { "TWO MASTERS took writes" } else { "never two masters" }.into()),
+        new_master.as_ref().map(|_| format!("{old_master} {rejoined}")),
+    ];
+    format!("{fault}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+}
+
+/// What one event did, while the run goes on.
+pub(super) fn so_far(survival: &Survival, standing: Standing, style: &Style) -> String {
+    let reason = survival.reason.as_ref().map(|reason| format!(": {}", harmless(reason))).unwrap_or_default();
+    format!("{}  {}", survival.event.words(), style.paint(paint(survival, standing), words(survival, standing) + &reason))
+}
+
+pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
+    match survival.fate {
+        _ if standing >= Standing::Broken || survival.loses() || survival.stays_down() => Paint::Bad,
+        Fate::Keeps if standing == Standing::Holds && survival.lost_in_flight().is_none() => Paint::Good,
+        _ => Paint::Odd,
     }
 }
 
-pub(super) fn paint(fate: Fate) -> Paint {
-    match fate {
-        Fate::Keeps => Paint::Good,
-        Fate::Waits | Fate::NotTried => Paint::Odd,
-        Fate::Loses | Fate::NeverStarts => Paint::Bad,
-    }
+/// How clients connected to this Redis.
+pub(super) fn clients(redis: &Survivals<'_>) -> Option<String> {
+    let ways: BTreeSet<&str> = redis.results.values().filter_map(|result| result.details.clients.as_deref()).collect();
+    (!ways.is_empty()).then(|| format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")))
 }
 
-/// Each Redis of the run with a line for each event; empty where no survival was tried.
+/// The table of each Redis, then the findings; empty where no survival was tried.
 pub(super) fn text(run: &Run, style: &Style) -> String {
     let mut out = String::new();
+    let (findings, room) = (run.verdict.findings(), style.width.unwrap_or(WIDTH));
     for redis in run.verdict.survivals() {
         let _ = writeln!(out, "\n{} in {}", style.paint(Paint::Strong, harmless(name(&redis))), harmless(redis.system));
-        let rows = rows(&redis);
-        let width = rows.iter().map(|row| row.event.len()).max().unwrap_or_default();
+        let rows = rows(&redis, &findings);
+        let width = rows.iter().map(|row| row.event.len()).filter(|width| *width <= EVENT).max().unwrap_or(EVENT);
+        let next_line = format!("\n{:1$}", "", width + 4);
         for row in rows {
-            // A cause may quote several lines.
-            let words = harmless(&row.words).trim_end().replace('\n', &format!("\n{:1$}", "", width + 4));
-            let aside = if row.aside.is_empty() { String::new() } else { style.paint(Paint::Quiet, format!(" · {}", row.aside)) };
-            let _ = writeln!(out, "  {:width$}  {}{aside}", row.event, style.paint(paint(row.fate), words));
+            let aside = row.down.iter().map(|down| format!("· {down} ")).collect::<String>() + &references(&row.findings);
+            let aside = aside.trim_end();
+            let gap = if row.event.len() > width { next_line.as_str() } else { "  " };
+            let fits = width + 5 + row.words.len() + Style::columns(aside) <= room;
+            let words = style.paint(row.paint, wrapped(&row.words, width + 4, room));
+            let line = format!("  {:width$}{gap}{words}{}{aside}", row.event, if fits { " " } else { &next_line });
+            let _ = writeln!(out, "{}", line.trim_end());
+            for line in row.details {
+                let _ = writeln!(out, "    - {}", wrapped(&line, 6, room));
+            }
+        }
+        if let Some(clients) = clients(&redis) {
+            let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, wrapped(&clients, 2, room)));
         }
     }
+    out.extend(findings.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)));
     out
 }
 
 /// How many events of all Redis ended how, in one line.
 pub(super) fn counts(run: &Run) -> Option<String> {
-    let all = run.verdict.survivals();
-    let fates: Vec<Fate> = all.iter().flat_map(|redis| redis.results.values()).map(|result| result.fate).collect();
-    let words = [
-        (Fate::Keeps, "kept"),
-        (Fate::Waits, "kept once the node was back"),
-        (Fate::Loses, "lost"),
-        (Fate::NeverStarts, "not started"),
-        (Fate::NotTried, "not tried"),
-    ];
-    let counted = words.map(|(wanted, word)| (fates.iter().filter(|fate| **fate == wanted).count(), word));
-    let parts: Vec<String> = counted.iter().filter(|(count, _)| *count > 0).map(|(count, word)| format!("{count} {word}")).collect();
-    (!all.is_empty()).then(|| format!("{} in {}: {}", plural(fates.len(), "event"), seconds(run.took), parts.join(", ")))
+    let word = |result: &Outcome<'_>| match result.fate {
+        _ if result.standing == Standing::Broken => (7, "without a verdict"),
+        Fate::Loses => (3, "lost"),
+        Fate::NeverStarts => (4, "not started"),
+        _ if result.worst.stays_down() => (5, "not recovered"),
+        _ if result.standing == Standing::Violated => (6, "failed"),
+        Fate::NotTried => (8, "not tried"),
+        _ if result.worst.lost_in_flight().is_some() => (2, "lost the last writes"),
+        Fate::Waits => (1, "kept after waiting"),
+        Fate::Keeps => (0, "kept"),
+    };
+    let mut words: Vec<_> = run.verdict.survivals().iter().flat_map(|redis| redis.results.values()).map(word).collect();
+    words.sort_unstable();
+    let parts: Vec<String> = words.chunk_by(PartialEq::eq).map(|same| format!("{} {}", same.len(), same[0].1)).collect();
+    (!words.is_empty()).then(|| format!("{} in {}: {}", plural(words.len(), "event"), seconds(run.took), parts.join(", ")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{Outcome as Ended, ScenarioResult, Verdict, survival::Event};
+    use crate::{
+        report::FORMATS,
+        verdict::{Verdict, finding::Severity},
+    };
 
-    fn run(all: Vec<Survival>) -> Run {
-        let scenarios = all.into_iter().map(|survival| ScenarioResult {
-            system: "k8s".into(),
-            survival: Some(Box::new(survival)),
-            ..ScenarioResult::sample("GEN-1", Ended::Passed)
-        });
-        let verdict = Verdict { scenarios: scenarios.collect(), ..Verdict::default() };
-        Run { verdict, ..Run::sample() }
+    fn run() -> Run {
+        let mut failover = Survival::sample(Event::Failover, Fate::Keeps, None).losing_in_flight(Some("asynchronous replication"));
+        let (fault, old_master, new_master) = ("redis-0 is frozen".into(), "redis-0".into(), Some("redis-1".into()));
+        failover.details.failovers =
+            vec![Failover { fault, old_master, new_master, down_ms: Some(412), lost: 3, two_masters: false, rejoined: true }];
+        failover.details.clients = Some("the Sentinels".into());
+        let mut split = Survival::sample(Event::PodDeleted, Fate::Keeps, None).with("split-brain", Severity::Error, "Two masters stay.");
+        split.details.recovered = Some(false);
+        split.details.excerpts.insert("redis.yaml:23:9".into(), "        command: [démarrer]".into());
+        let old = Survival::sample(Event::NodeLost, Fate::Loses, Some("/data is an emptyDir"));
+        Run { verdict: Verdict::of_events([old, split, failover]), ..Run::sample() }
     }
 
     #[test]
-    fn each_event_has_a_line_and_each_cause_is_told_once() {
-        let empty = Some("the data directory /data is an emptyDir");
-        let run = run(vec![
-            Survival::sample(Event::ContainerKilled, Fate::Keeps, None),
-            Survival::sample(Event::PodDeleted, Fate::Loses, empty),
-            Survival::sample(Event::NodeLost, Fate::Loses, empty),
-            Survival::sample(Event::Failover, Fate::NotTried, None),
-        ]);
-        let expected = "
-StatefulSet shop/redis in k8s
-  container killed  keeps all 300 writes · down 0.41 s
-  pod deleted       LOSES all 300 writes: the data directory /data is an emptyDir (redis.yaml:23) · down 0.41 s
-  node lost         LOSES all 300 writes, for the same reason · down 0.41 s
-  failover          not tried: no power over nodes · down 0.41 s
-";
-        assert_eq!(text(&run, &Style::PLAIN), expected);
-        assert_eq!(counts(&run).as_deref(), Some("4 events in 0.00 s: 1 kept, 2 lost, 1 not tried"));
+    fn rows_are_narrow_and_refer_to_numbered_findings() {
+        let text = text(&run(), &Style::PLAIN);
+        for expected in [
+            "  pod deleted  DOES NOT RECOVER; keeps all 300 writes · down 0.41 s [1]\n",
+            "  node lost    LOSES all 300 writes · down 0.41 s [2]\n",
+            "    - loses the last 3 writes (12 ms), as asynchronous replication allows\n",
+            "redis-0 is frozen: redis-1 took over, down 0.41 s, 3 writes lost",
+            "Clients connected through the Sentinels.",
+            "[1] error[split-brain] StatefulSet shop/redis\n    Two masters stay.\n",
+            "23 |         command: [démarrer]\n",
+            "    /data is an emptyDir\n      --> redis.yaml:23:9\n",
+        ] {
+            assert!(text.contains(expected), "{expected}{text}");
+        }
+        assert!(text.lines().all(|line| Style::columns(line) <= WIDTH), "{text}");
+        assert_eq!(counts(&run()).as_deref(), Some("3 events in 0.00 s: 1 lost the last writes, 1 lost, 1 not recovered"));
     }
 
     #[test]
-    fn a_redis_that_never_starts_has_one_line() {
-        let dead = |event| Survival {
-            acknowledged: 0,
-            down_ms: None,
-            ..Survival::sample(event, Fate::NeverStarts, Some("it ends: no such option"))
-        };
-        let run = run(Event::ALL.iter().map(|event| dead(*event)).collect());
-        let expected = "\nStatefulSet shop/redis in k8s\n  every event  NEVER STARTS: it ends: no such option (redis.yaml:23)\n";
-        assert_eq!(text(&run, &Style::PLAIN), expected);
+    fn every_format_has_the_findings_and_a_retry_stays_visible() {
+        let mut run = run();
+        run.verdict.scenarios[2].retried = Some("the disk stalled".into());
+        for format in FORMATS {
+            let report = (format.render)(&run, &Style::PLAIN);
+            assert!(["split-brain", "Two masters stay.", "is an emptyDir"].iter().all(|text| report.contains(text)), "{report}");
+            assert!(report.contains("the disk stalled") || ["github", "gitlab", "sarif"].contains(&format.name), "{report}");
+        }
+    }
+
+    #[test]
+    fn a_redis_that_never_starts_has_one_row() {
+        let dead =
+            |&event| Survival { acknowledged: 0, down_ms: None, ..Survival::sample(event, Fate::NeverStarts, Some("no such option")) };
+        let run = Run { verdict: Verdict::of_events(Event::ALL.iter().map(dead)), ..Run::sample() };
+        assert!(text(&run, &Style::PLAIN).contains("\n  every event  NEVER STARTS [1]\n\n"));
     }
 }

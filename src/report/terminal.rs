@@ -73,7 +73,7 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
     untried(&mut out, "Not proven: this target cannot try it", &unproven, style);
     let open: Vec<_> = reasons.iter().filter(|reason| reason.snippet().is_some() && !reason.scenario.is_absent()).collect();
     untried(&mut out, "Not proven: more information is needed", &open, style);
-    for (title, lines) in caveats::sections(&guarantees) {
+    for (title, lines) in caveats::sections(&run.verdict.guarantees()) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
             let ids: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.id.as_str()).collect();

@@ -1,9 +1,12 @@
 //! What a change of the manifests does to what they keep: two verdicts, held against each other.
 
-use super::{BLOCKED, Ending, Exit, Guarantee, Outcome, Standing, Verdict, step_and_message, survival};
-use crate::manifest::Place;
+use super::{BLOCKED, Ending, Exit, Guarantee, Outcome, Reported, Standing, Verdict, finding::Severity, step_and_message, survival};
+use crate::{manifest::Place, survival::events::Needs};
 use serde::Serialize;
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// What one version of the manifests came to in one respect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -28,7 +31,7 @@ impl Found {
     }
 
     /// Whether writes are lost or a promise is broken.
-    fn is_bad(self) -> bool {
+    pub(crate) fn is_bad(self) -> bool {
         self.rank().is_some_and(|rank| rank >= 2)
     }
 }
@@ -117,9 +120,17 @@ pub struct Change {
     /// The first of those lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
+    /// Indices into [`Changes::findings`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<usize>,
 }
 
 impl Change {
+    /// Whether it is worse even without its findings.
+    pub(crate) fn fate_got_worse(&self) -> bool {
+        Turn::of(self.before, self.after) == Turn::Worse
+    }
+
     /// Whether another fault keeps the guarantee from being tried in the changed manifests.
     pub(crate) fn is_blocked(&self) -> bool {
         self.why.iter().any(|why| why.starts_with(BLOCKED))
@@ -135,6 +146,8 @@ pub struct Changes {
     pub remarks: Vec<String>,
     /// Manifests that could not be read or tested, with the reason; each is undecided.
     pub undecided: Vec<String>,
+    /// The findings of the changed manifests.
+    pub findings: Vec<Reported>,
 }
 
 /// Where a thing is found again in the other version.
@@ -146,6 +159,32 @@ struct Seen {
     found: Found,
     why: Vec<String>,
     place: Option<Place>,
+    /// Indices into the findings of its verdict.
+    findings: Vec<usize>,
+    /// The ids of the errors among them.
+    errors: Vec<String>,
+    /// The event exists only for deployments with several pods.
+    optional: bool,
+    /// It is optional and cannot be tried here, unlike other events of this Redis.
+    inapplicable: bool,
+}
+
+impl Seen {
+    /// Fates decide, unless there is an error.
+    fn turn(&self, before: Option<Found>, has_new_error: bool) -> Turn {
+        let turn = Turn::of(before, Some(self.found));
+        // A base that was not tried or did not start could not show the error.
+        let was_hidden = matches!(before, Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts)));
+        match turn {
+            _ if self.errors.is_empty() => turn,
+            _ if has_new_error && !was_hidden => Turn::Worse,
+            Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
+            _ if has_new_error => turn,
+            _ if before.is_none() => Turn::NewAndBad,
+            _ if before == Some(self.found) => Turn::AsBad,
+            _ => turn,
+        }
+    }
 }
 
 impl Changes {
@@ -164,18 +203,41 @@ impl Changes {
                 seen.key.0.clone_from(is);
             }
         }
-        let mut old: BTreeMap<Key, Found> = old.into_iter().map(|seen| (seen.key, seen.found)).collect();
-        let mut change = |(subject, _, what): Key, before, after, why, place| {
-            let turn = Turn::of(before, after);
-            self.changes.push(Change { system: system.to_owned(), subject, what, before, after, turn, why, place });
+        let old_errors: BTreeSet<_> = old.iter().flat_map(|seen| seen.errors.iter().map(|id| (&seen.key.0, id))).collect();
+        // An error of a Redis that is gone may have moved to one with a new name.
+        let is_known = |redis: &String, id: &String| {
+            old_errors.iter().any(|&(other, known)| known == id && (other == redis || !is.contains(other) && !was.contains(redis)))
         };
-        for Seen { key, found, why, place } in new {
-            let before = old.remove(&key);
-            change(key, before, Some(found), why, place);
+        let mut unmatched: BTreeMap<&Key, &Seen> = old.iter().filter(|seen| !seen.inapplicable).map(|seen| (&seen.key, seen)).collect();
+        let change = |(subject, _, what): Key, before, after, turn| Change {
+            system: system.to_owned(),
+            subject,
+            what,
+            before,
+            after,
+            turn,
+            why: Vec::new(),
+            place: None,
+            findings: Vec::new(),
+        };
+        for seen in new {
+            let before = unmatched.remove(&seen.key).map(|old| old.found);
+            if seen.inapplicable {
+                self.remarks.push(format!("{} in {system}: {} was not tried: {}", seen.key.0, seen.key.2, seen.why.join("; ")));
+                continue;
+            }
+            let turn = seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
+            let findings = seen.findings.iter().map(|index| index + self.findings.len()).collect();
+            self.changes.push(Change { why: seen.why, place: seen.place, findings, ..change(seen.key, before, Some(seen.found), turn) });
         }
-        for (key, found) in old {
-            change(key, Some(found), None, Vec::new(), None);
+        for (key @ (redis, _, event), seen) in unmatched {
+            if seen.optional && is.contains(redis) {
+                self.remarks.push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
+            } else {
+                self.changes.push(change(key.clone(), Some(seen.found), None, Turn::Gone));
+            }
         }
+        self.findings.extend(after.findings());
     }
 
     /// Those that turned out in one of these ways.
@@ -219,13 +281,31 @@ impl Changes {
 /// What a verdict says of each Redis at each event, and of each promise of a document.
 fn found(verdict: &Verdict) -> Vec<Seen> {
     let mut all = Vec::new();
+    let reported = verdict.findings();
     for redis in verdict.survivals() {
+        let any_tried = redis.results.values().any(|result| result.fate != survival::Fate::NotTried);
         for (event, result) in &redis.results {
-            let causes = result.causes.iter().map(|&cause| redis.causes[cause].to_string());
-            let why = causes.chain(result.reason.map(ToOwned::to_owned)).collect();
-            let place = result.causes.iter().find_map(|&cause| redis.causes[cause].place.clone());
-            let key = (redis.redis.to_owned(), redis.container.to_owned(), event.words());
-            all.push(Seen { key, found: Found::Fate(result.fate), why, place });
+            let findings = result.explained_by(&reported);
+            let own = || findings.iter().map(|&index| &reported[index].finding);
+            let errors = || own().filter(|finding| finding.severity == Severity::Error);
+            let mut causes: Vec<_> = result.causes.iter().map(|&cause| redis.causes[cause].clone()).collect();
+            if causes.is_empty() {
+                causes.extend(errors().map(|error| survival::Cause { text: error.text.clone(), place: error.place.clone() }));
+            }
+            // The result of a stalled machine says nothing about the change.
+            let is_broken = result.standing == Standing::Broken;
+            let reason = result.reason.or(result.details.stalled.as_deref().filter(|_| is_broken));
+            let optional = event.spec().needs != Needs::Any;
+            all.push(Seen {
+                key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),
+                found: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
+                why: causes.iter().map(ToString::to_string).chain(reason.map(str::to_owned)).collect(),
+                place: causes.into_iter().find_map(|cause| cause.place),
+                errors: errors().map(|error| error.id.clone()).collect(),
+                findings,
+                optional,
+                inapplicable: optional && any_tried && result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven,
+            });
         }
     }
     let bypassed = verdict.bypassed_fault();
@@ -240,7 +320,16 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
                 Some((_, cause)) => (Standing::Violated, vec![format!("{BLOCKED}{}", cause.text)]),
                 None => (guarantee.standing, reasons(&Guarantee { scenarios, ..guarantee })),
             };
-        all.push(Seen { key, found: Found::Standing(standing), why, place });
+        all.push(Seen {
+            key,
+            found: Found::Standing(standing),
+            why,
+            place,
+            findings: Vec::new(),
+            errors: Vec::new(),
+            optional: false,
+            inapplicable: false,
+        });
     }
     all
 }
@@ -351,5 +440,22 @@ mod tests {
         assert_eq!(compared(&keeps("Deployment shop/a"), &Verdict::default()).exit(false).exit, Exit::Undecided);
         let renamed = compared(&keeps("Deployment shop/a"), &keeps("Deployment shop/b"));
         assert_eq!(renamed.changes.iter().map(|change| change.turn).collect::<Vec<_>>(), [Turn::Same]);
+    }
+
+    #[test]
+    fn a_new_error_is_worse_and_an_event_on_one_side_is_not() {
+        let kept = |event| Survival::sample(event, Fate::Keeps, None);
+        let single = Verdict::of_events([kept(Event::PodDeleted)]);
+        let with = |failover| Verdict::of_events([kept(Event::PodDeleted), failover]);
+        let (healthy, slow) = (with(kept(Event::Failover)), with(Survival { down_ms: Some(90_000), ..kept(Event::Failover) }));
+        let split = with(kept(Event::Failover).with("split", Severity::Error, "Two masters."));
+        let crashed = with(Survival::sample(Event::Failover, Fate::NotTried, None).with("crash", Severity::Error, "It crashes."));
+        for (before, after) in [(&single, &healthy), (&healthy, &single), (&healthy, &slow), (&split, &split), (&crashed, &crashed)] {
+            assert_eq!(compared(before, after).exit(false).exit, Exit::Conformant, "{:?}", compared(before, after));
+        }
+        for (before, after) in [(&single, &split), (&healthy, &split), (&healthy, &crashed)] {
+            assert_eq!(compared(before, after).exit(false).exit, Exit::Violated, "{:?}", compared(before, after));
+        }
+        assert_eq!(compared(&split, &split).exit(true).exit, Exit::Violated);
     }
 }

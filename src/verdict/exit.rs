@@ -1,8 +1,12 @@
 //! Which exit code a verdict makes, and why; nothing else chooses one.
 
-use super::{Counts, Fate, Guarantee, Mutation, Outcome, Standing, Verdict, survival};
+use super::{
+    Fate, Guarantee, Mutation, Outcome, Standing, Verdict,
+    finding::Severity,
+    survival::{self, Survival},
+};
 use serde::Serialize;
-use std::{fmt, process::ExitCode};
+use std::{collections::BTreeSet, fmt, process::ExitCode};
 
 /// Keeps a value and the doc comment beside each variant, so that help, docs, features and reports say the same.
 macro_rules! documented {
@@ -104,7 +108,7 @@ impl Verdict {
             return Ending::new(Exit::Undecided, "nothing was selected, so nothing ran");
         }
         if self.scenarios.iter().all(|scenario| scenario.survival.is_some()) {
-            return self.exit_of_survival(&counts, strict);
+            return self.exit_of_survival(strict);
         }
         if let Some(reason) = self.faults() {
             return Ending::new(Exit::Violated, reason);
@@ -114,6 +118,9 @@ impl Verdict {
         }
         if counts.undecided > 0 {
             return Ending::new(Exit::Undecided, self.untried());
+        }
+        if let Some(reason) = self.untested() {
+            return Ending::new(Exit::Undecided, reason);
         }
         if counts.holds == 0 {
             return Ending::new(Exit::Undecided, format!("nothing could be proven: {}", self.named(Standing::NotProven)));
@@ -160,39 +167,53 @@ impl Verdict {
         told.map(|(word, guarantees)| format!("{word}: {}", ids(guarantees))).collect::<Vec<_>>().join("; ")
     }
 
-    /// The same where every scenario asked what a Redis keeps.
-    fn exit_of_survival(&self, counts: &Counts, strict: bool) -> Ending {
-        let of = |standing: Standing| {
-            let all = self.scenarios.iter().filter(|scenario| scenario.outcome.standing() == standing);
-            let mut events: Vec<&str> = all.filter_map(|scenario| Some(scenario.survival.as_ref()?.event.name())).collect();
-            events.dedup();
-            events.join(", ")
-        };
-        let fates = || self.scenarios.iter().filter_map(|scenario| scenario.survival.as_ref()).map(|survival| survival.fate);
-        if counts.violated > 0 {
-            let words = if fates().all(|fate| fate == survival::Fate::NeverStarts) {
-                "Redis does not start".to_owned()
-            } else {
-                format!("Redis does not keep what its manifests promise: {}", of(Standing::Violated))
-            };
-            return Ending::new(Exit::Violated, words);
-        }
-        if counts.broken > 0 {
-            return Ending::new(Exit::Unusable, format!("no verdict could be had for {}: the run broke", of(Standing::Broken)));
-        }
-        if counts.undecided > 0 || counts.holds == 0 {
-            if fates().all(|fate| fate == survival::Fate::NotTried) {
-                return Ending::new(Exit::Undecided, "nothing could be tried");
+    /// The first line of the first `untested` finding.
+    fn untested(&self) -> Option<String> {
+        let first = self.findings().into_iter().find(|reported| reported.finding.severity == Severity::Untested)?;
+        Some(first.finding.text.chars().take_while(|letter| !letter.is_control()).collect())
+    }
+
+    /// `words` followed by the names of the matching events; `None` if there are none.
+    fn naming(&self, words: &str, wanted: impl Fn(Standing, &Survival) -> bool) -> Option<String> {
+        let matching = self.events().filter(|(scenario, survival)| wanted(scenario.outcome.standing(), survival));
+        let events: BTreeSet<_> = matching.map(|(_, survival)| survival.event).collect();
+        (!events.is_empty()).then(|| format!("{words} {}", events.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ")))
+    }
+
+    /// The exit code where every scenario is about an event.
+    fn exit_of_survival(&self, strict: bool) -> Ending {
+        use survival::Fate;
+        let every = |fate| self.events().all(|(_, survival)| survival.fate == fate);
+        let errors: Vec<_> = self.findings().into_iter().filter(|reported| reported.finding.severity == Severity::Error).collect();
+        if !errors.is_empty() {
+            if every(Fate::NeverStarts) && self.events().all(|(_, survival)| survival.acknowledged == 0) {
+                return Ending::new(Exit::Violated, "Redis does not start");
             }
-            let standing = if counts.undecided > 0 { Standing::Undecided } else { Standing::NotProven };
-            return Ending::new(Exit::Undecided, format!("not tried: {}", of(standing)));
+            let ids: BTreeSet<&str> = errors.iter().map(|reported| reported.finding.id.as_str()).collect();
+            let at = self.naming(" at", |standing, survival| standing == Standing::Violated && survival.fate != Fate::NotTried);
+            let reason = format!("{} ({}){}", plural(errors.len(), "error"), Vec::from_iter(ids).join(", "), at.unwrap_or_default());
+            return Ending::new(Exit::Violated, reason);
         }
-        if strict && counts.gaps() > 0 {
-            return Ending::new(Exit::Undecided, format!("not proven here, and --strict wants all: {}", of(Standing::NotProven)));
+        if let Some(reason) = self.naming("no verdict could be had for", |standing, _| standing == Standing::Broken) {
+            return Ending::new(Exit::Unusable, format!("{reason}: the run broke"));
         }
-        let lost = fates().any(|fate| matches!(fate, survival::Fate::Loses | survival::Fate::NeverStarts));
-        let words = if lost { "writes are lost, but the manifests promise to keep none of them" } else { "no acknowledged write is lost" };
-        Ending::new(Exit::Conformant, words)
+        if let Some(reason) = self.untested() {
+            return Ending::new(Exit::Undecided, if every(Fate::NotTried) { format!("nothing could be tried; {reason}") } else { reason });
+        }
+        if let Some(reason) =
+            self.naming("not proven here, and --strict wants all:", |standing, _| strict && standing == Standing::NotProven)
+        {
+            return Ending::new(Exit::Undecided, reason);
+        }
+        let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
+        let lost = if self.events().any(|(_, survival)| survival.fate == Fate::Loses) {
+            Some("writes are lost, but the manifests promise to keep none of them".to_owned())
+        } else {
+            self.naming("the last writes are lost at", |_, survival| survival.lost_in_flight().is_some())
+        };
+        let kept = (lost.is_none() && down.is_none()).then(|| "no acknowledged write is lost".to_owned());
+        let untried = self.naming("not tried:", |_, survival| survival.fate == Fate::NotTried);
+        Ending::new(Exit::Conformant, [kept, lost, down, untried].into_iter().flatten().collect::<Vec<_>>().join("; "))
     }
 
     /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
@@ -381,5 +402,24 @@ mod tests {
         for exit in Exit::ALL {
             assert!(exit.meaning().ends_with('.'), "{exit}: {}", exit.meaning());
         }
+    }
+
+    #[test]
+    fn the_last_line_says_what_was_lost_and_what_was_not_tried() {
+        use survival::{Event, Fate};
+        let kept = || Survival::sample(Event::PodDeleted, Fate::Keeps, None);
+        let untried = || Survival::sample(Event::Failover, Fate::NotTried, None);
+        for (events, exit, reason) in [
+            (vec![kept(), untried()], Exit::Conformant, "no acknowledged write is lost; not tried: failover"),
+            (vec![kept().losing_in_flight(Some("replication"))], Exit::Conformant, "the last writes are lost at pod-deleted"),
+            (vec![untried()], Exit::Undecided, "was not tested: no power over nodes"),
+            (vec![kept(), Survival { redis: "Pod a/b".into(), ..untried() }], Exit::Undecided, "Pod a/b was not tested"),
+            (vec![untried().with("crash", Severity::Error, "It crashes.")], Exit::Violated, "1 error (crash)"),
+        ] {
+            let ending = Verdict::of_events(events).exit(false);
+            assert!(ending.exit == exit && ending.reason.contains(reason), "{ending:?}");
+        }
+        let required = |allowed_by| Verdict::of_events([kept().losing_in_flight(allowed_by)]).exit_with(false, &[Event::PodDeleted]).exit;
+        assert_eq!((required(None), required(Some("replication"))), (Exit::Violated, Exit::Conformant));
     }
 }

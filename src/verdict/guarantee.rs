@@ -165,6 +165,7 @@ impl ScenarioResult {
             evidence: None,
             history: None,
             survival: None,
+            retried: None,
         }
     }
 }

@@ -1,6 +1,9 @@
 //! What becomes of a Redis' acknowledged writes at each event, and why.
 
-use super::{ScenarioResult, Verdict, finding::Finding};
+use super::{
+    Reported, ScenarioResult, Standing, Verdict,
+    finding::{Finding, Severity},
+};
 use crate::manifest::Place;
 pub use crate::survival::{Event, Failover, Fate, InFlight};
 use serde::{Deserialize, Serialize};
@@ -82,6 +85,30 @@ pub struct Details {
     /// What is wrong, and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
+    /// The source lines of the findings by location, without secrets. Redacting a result fills them in.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub excerpts: BTreeMap<String, String>,
+}
+
+impl Survival {
+    pub(crate) fn name(&self) -> &str {
+        if self.redis.is_empty() { "Redis" } else { &self.redis }
+    }
+
+    /// The writes made during the event, if any of them is lost.
+    pub(crate) fn lost_in_flight(&self) -> Option<&InFlight> {
+        self.details.in_flight.as_ref().filter(|writes| writes.lost > 0)
+    }
+
+    /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings allow.
+    pub(crate) fn loses(&self) -> bool {
+        self.fate >= Fate::Loses || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
+    }
+
+    /// Whether the deployment did not start or did not recover.
+    pub(crate) fn stays_down(&self) -> bool {
+        self.fate == Fate::NeverStarts || self.details.recovered == Some(false)
+    }
 }
 
 /// One Redis of a run with all its events; causes that several events share stand once.
@@ -121,15 +148,43 @@ pub struct Outcome<'v> {
     pub causes: Vec<usize>,
     /// The fate of each pod that was tried.
     pub pods: &'v BTreeMap<String, Fate>,
+    /// What else was measured, without findings and excerpts.
+    #[serde(flatten)]
+    pub details: Details,
+    /// Indices into [`Verdict::findings`], of all repetitions.
+    pub findings: Vec<usize>,
+    /// The worst repetition.
+    #[serde(skip)]
+    pub(crate) worst: &'v Survival,
+    /// How its scenario ended.
+    #[serde(skip)]
+    pub(crate) standing: Standing,
+}
+
+impl Outcome<'_> {
+    /// Its findings without the warnings that have nothing to do with the event.
+    pub(crate) fn explained_by(&self, all: &[Reported]) -> Vec<usize> {
+        let explains = |finding: &Finding| {
+            finding.events.contains(&self.worst.event)
+                || finding.events.is_empty() && (finding.severity > Severity::Warning || self.worst.loses())
+                || finding.severity == Severity::Error
+        };
+        self.findings.iter().copied().filter(|&index| explains(&all[index].finding)).collect()
+    }
 }
 
 impl Verdict {
+    /// The scenarios that are about an event, each with its record.
+    pub(crate) fn events(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> {
+        self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.survival.as_deref()?)))
+    }
+
     /// Each Redis whose survival was tried, in the order of the run.
     #[must_use]
     pub fn survivals(&self) -> Vec<Survivals<'_>> {
         let mut all: Vec<Survivals<'_>> = Vec::new();
-        let tried = self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.survival.as_deref()?)));
-        for (ScenarioResult { system, .. }, survival) in tried {
+        let findings = self.findings();
+        for (scenario @ ScenarioResult { system, .. }, survival) in self.events() {
             let same = |known: &Survivals<'_>| {
                 (known.system, known.redis, known.container) == (system.as_str(), survival.redis.as_str(), survival.container.as_str())
             };
@@ -138,7 +193,9 @@ impl Verdict {
                 all.push(Survivals { system, redis, container, results: BTreeMap::new(), causes: Vec::new() });
                 all.len() - 1
             });
-            all[at].take(survival);
+            let own = self.findings_of(scenario);
+            let indices = own.iter().filter_map(|finding| findings.iter().position(|known| known.is(system, finding)));
+            all[at].take(survival, scenario.outcome.standing(), indices.collect());
         }
         all
     }
@@ -146,8 +203,13 @@ impl Verdict {
     /// The worst fate of each of these events, with the Redis that met it; an event that nobody tried was not tried.
     pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
         let all = self.survivals();
+        let fate = |result: &Outcome<'_>| match result.fate {
+            _ if result.standing == Standing::Broken => Fate::NotTried,
+            _ if result.worst.loses() => Fate::Loses,
+            fate => fate,
+        };
         let worst = |&event: &Event| {
-            let fates = all.iter().map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, |result| result.fate), redis.redis));
+            let fates = all.iter().map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
             let (fate, redis) = fates.max_by_key(|(fate, _)| *fate).unwrap_or((Fate::NotTried, ""));
             (event, fate, redis.to_owned())
         };
@@ -157,8 +219,16 @@ impl Verdict {
 
 impl<'v> Survivals<'v> {
     /// Of several repetitions the worst one counts.
-    fn take(&mut self, survival: &'v Survival) {
-        if self.results.get(&survival.event).is_some_and(|known| known.fate >= survival.fate) {
+    fn take(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
+        let rank = |one: &Survival, standing: Standing| {
+            (one.loses(), one.fate, standing, one.stays_down(), one.lost_in_flight().map(|writes| writes.lost), one.down_ms)
+        };
+        let known = self.results.get_mut(&survival.event);
+        findings.extend(known.iter().flat_map(|known| &known.findings));
+        findings.sort_unstable();
+        findings.dedup();
+        if let Some(known) = known.filter(|known| rank(known.worst, known.standing) >= rank(survival, standing)) {
+            known.findings = findings;
             return;
         }
         let numbers = survival.causes.iter().map(|cause| {
@@ -170,12 +240,41 @@ impl<'v> Survivals<'v> {
         let causes = numbers.collect();
         let Survival { fate, acknowledged, lost, down_ms, ref pods, .. } = *survival;
         let (compose, reason) = (survival.compose.as_deref(), survival.reason.as_deref());
-        self.results.insert(survival.event, Outcome { compose, fate, reason, acknowledged, lost, down_ms, causes, pods });
+        let details = Details { findings: Vec::new(), excerpts: BTreeMap::new(), ..survival.details.clone() };
+        self.results.insert(
+            survival.event,
+            Outcome { compose, fate, reason, acknowledged, lost, down_ms, causes, pods, details, findings, worst: survival, standing },
+        );
+    }
+}
+
+#[cfg(test)]
+impl Verdict {
+    /// A verdict for tests, in which the events with an error failed.
+    pub(crate) fn of_events(all: impl IntoIterator<Item = Survival>) -> Self {
+        let scenarios = all.into_iter().map(|survival| {
+            let error = survival.details.findings.iter().find(|finding| finding.severity == Severity::Error);
+            let outcome =
+                error.map_or(super::Outcome::Passed, |error| super::Outcome::Failed { step: String::new(), message: error.text.clone() });
+            ScenarioResult { survival: Some(Box::new(survival)), ..ScenarioResult::sample("GEN-1", outcome) }
+        });
+        Self { scenarios: scenarios.collect(), ..Self::default() }
     }
 }
 
 #[cfg(test)]
 impl Survival {
+    pub(crate) fn with(mut self, id: &str, severity: Severity, text: &str) -> Self {
+        let place = Some(Place { line: 23, column: 9, ..Place::of_file("redis.yaml") });
+        self.details.findings.push(Finding { place, ..self.finding(id, severity, text.into()) });
+        self
+    }
+
+    pub(crate) fn losing_in_flight(mut self, allowed_by: Option<&str>) -> Self {
+        self.details.in_flight = Some(InFlight { acknowledged: 90, lost: 3, lost_ms: 12, allowed_by: allowed_by.map(str::to_owned) });
+        self
+    }
+
     /// A record for tests.
     pub(crate) fn sample(event: Event, fate: Fate, cause: Option<&str>) -> Self {
         let place = Place { line: 23, column: 9, ..Place::of_file("redis.yaml") };
@@ -199,19 +298,11 @@ impl Survival {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::Outcome as Ended;
-
-    fn verdict(all: Vec<Survival>) -> Verdict {
-        let scenarios = all
-            .into_iter()
-            .map(|survival| ScenarioResult { survival: Some(Box::new(survival)), ..ScenarioResult::sample("GEN-1", Ended::Passed) });
-        Verdict { scenarios: scenarios.collect(), ..Verdict::default() }
-    }
 
     #[test]
     fn a_cause_of_several_events_is_told_once_and_the_worst_repetition_counts() {
         let empty = Some("the data directory /data is an emptyDir");
-        let verdict = verdict(vec![
+        let verdict = Verdict::of_events([
             Survival::sample(Event::PodDeleted, Fate::Keeps, None),
             Survival::sample(Event::PodDeleted, Fate::Loses, empty),
             Survival::sample(Event::PodDeleted, Fate::Keeps, None),

@@ -48,7 +48,8 @@ fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exi
 #[case::system("verify shop", 1)]
 fn verify_writes_no_password(#[case] command: &str, #[case] exit: i32) {
     let report = run_without_leaks("", command, FORMATS, exit);
-    assert!(!report.contains(REDACTED), "an ordinary word was hidden: {report}");
+    // A source excerpt may have a password.
+    assert!(report.lines().all(|line| line.contains(" | ") || !line.contains(REDACTED)), "an ordinary word was hidden: {report}");
 }
 
 #[test]

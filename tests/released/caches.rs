@@ -31,4 +31,5 @@ fn a_cached_verdict_is_still_read() {
     let verdict: Verdict = serde_json::from_str(include_str!("cache/verdict.json")).expect("a verdict");
     let survival = verdict.scenarios[0].survival.as_ref().expect("its survival");
     assert_eq!((survival.fate, survival.lost, survival.causes.len()), (Fate::Loses, 300, 1));
+    assert_eq!(verdict.findings()[0].finding.text, survival.causes[0].text);
 }

@@ -13,6 +13,8 @@ use std::{
     time::SystemTime,
 };
 
+/// Raised when results change their meaning, so that those of two engines are never compared.
+const ENGINE: u32 = 2;
 /// So many are kept.
 const MOST: usize = 500;
 
@@ -20,7 +22,7 @@ const MOST: usize = 500;
 pub(super) fn key(places: &str, options: &[String]) -> String {
     let programs: Vec<_> =
         [env::current_exe().ok(), which::which("redis-server").ok()].into_iter().flatten().map(|path| identity(&path)).collect();
-    let all = format!("{} {programs:?} {:?} {options:?} {places}", env!("CARGO_PKG_VERSION"), images());
+    let all = format!("{ENGINE} {} {programs:?} {:?} {options:?} {places}", env!("CARGO_PKG_VERSION"), images());
     format!("{:x}", Sha256::digest(all))
 }
 

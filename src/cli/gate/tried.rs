@@ -59,6 +59,8 @@ async fn run(version: &Version, names: &[&String], options: &[String], evidence:
     let program = env::current_exe().context("this program cannot be started again")?;
     let mut command = Command::new(program);
     command.arg("verify").args(names).args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
+    // A comparison must not depend on timing.
+    command.arg("--no-config-limits");
     // Whoever ends this process ends the run.
     let output = command
         .current_dir(&version.folder)

@@ -79,6 +79,7 @@ fn reads(config: &Config, file: Option<&Path>, what: &What) -> Vec<PathBuf> {
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config::FILE)).filter(|path| path.is_file())));
     all.extend(config.systems.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
+    all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());
     if home::is_checkout(Path::new("")) {
         all.extend(["features", "k8s"].map(PathBuf::from));

@@ -38,8 +38,9 @@ pub(super) fn sign_of(standing: Standing) -> Markup {
 
 /// No tick stands beside a loss, though the manifests promise to keep nothing.
 fn sign_of_scenarios(standing: Standing, scenarios: &[&ScenarioResult]) -> Markup {
-    let is_loss =
-        |scenario: &&ScenarioResult| scenario.survival.as_ref().is_some_and(|survival| matches!(paint(survival.fate), Paint::Bad));
+    let is_loss = |scenario: &&ScenarioResult| {
+        scenario.survival.as_ref().is_some_and(|survival| paint(survival, standing) == Paint::Bad || survival.lost_in_flight().is_some())
+    };
     if standing == Standing::Holds && scenarios.iter().any(is_loss) {
         return html! { span.sign.odd title="writes are lost, but the manifests promise to keep none of them" { "○" } };
     }
@@ -123,7 +124,7 @@ fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult
                 Outcome::Skipped { .. } => p { (word(Standing::Undecided, scenario.is_absent())) ": " (because(scenario).lines().next().unwrap_or_default()) },
                 Outcome::Failed { .. } | Outcome::Broken { .. } => {
                     @match told_before(guarantee, scenario, page.reasons) {
-                        Some(first) => p { @if scenario.is_blocked() { "blocked, see " } @else { "for the same reason as " } a href=(format!("#{}", anchor(first))) { (first.id) } },
+                        Some(first) => p { @if scenario.is_blocked() { "blocked, see " } @else { "see " } a href=(format!("#{}", anchor(first))) { (first.id) } },
                         None => dl { @for (name, text) in rows(page.run, scenario) {
                             dt { (name) }
                             dd { @match name { "step" => (text), "because" | "it said" => pre { (text) }, _ => code { (text) } } }

@@ -7,7 +7,7 @@ mod svg;
 use super::{
     Run, Style,
     causes::{Reason, reasons},
-    caveats,
+    caveats, diagnostic,
     style::{Paint, first_large, harmless, plural, seconds},
     survival,
     terminal::{common_notes, documents, nearby, paint_of},
@@ -91,6 +91,7 @@ fn in_lines(page: &str) -> String {
 /// What does not hold, each reason once, with a way to the place of each guarantee below.
 fn wrong(reasons: &[Reason<'_, '_>]) -> Markup {
     let mut wrong: Vec<_> = reasons.iter().filter(|reason| reason.standing > Standing::NotProven && !reason.scenario.is_absent()).collect();
+    wrong.retain(|reason| !reason.guarantees.iter().copied().all(survival::tells));
     wrong.sort_by_key(|reason| std::cmp::Reverse(reason.standing));
     html! {
         @if !wrong.is_empty() {
@@ -207,14 +208,38 @@ fn links(guarantees: &[&Guarantee<'_>]) -> Markup {
 
 /// The table of what each Redis keeps, with a row for each event.
 fn survivals(run: &Run) -> Markup {
+    let findings = run.verdict.findings();
     html! {
         @for redis in run.verdict.survivals() {
             section {
                 h2 { (survival::name(&redis)) " in " (redis.system) }
-                table.survival { @for row in survival::rows(&redis) {
-                    @let class = class(survival::paint(row.fate));
-                    tr { th scope="row" { (row.event) } td class=(class) { (row.words) } td.quiet { (row.aside) } }
+                table.survival { @for row in survival::rows(&redis, &findings) {
+                    tr {
+                        th scope="row" { (row.event) }
+                        td {
+                            span class=(class(row.paint)) { (row.words) }
+                            @for index in row.findings { " " a href={ "#finding-" (index + 1) } { (diagnostic::references(&[index])) } }
+                            @for line in row.details { div { small { (line) } } }
+                        }
+                        td.quiet { (row.down.unwrap_or_default()) }
+                    }
                 } }
+                @if let Some(clients) = survival::clients(&redis) { p.quiet { (clients) } }
+            }
+        }
+        @if !findings.is_empty() {
+            section {
+                h2 { "Findings" }
+                @for (index, reported) in findings.iter().enumerate() {
+                    @let finding = &reported.finding;
+                    h3 id={ "finding-" (index + 1) } {
+                        (diagnostic::references(&[index])) " " span class=(class(diagnostic::paint(finding.severity))) { (finding.label()) }
+                        " " small { (finding.subject) }
+                    }
+                    p { (finding.text) }
+                    @if let Some(source) = diagnostic::source(reported, None) { pre { (source) } }
+                    dl { @for (name, text) in finding.notes() { dt { (name) } dd { @if name == "evidence" { pre { (text) } } @else { (text) } } } }
+                }
             }
         }
     }

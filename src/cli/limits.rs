@@ -1,0 +1,73 @@
+//! The limits of `verify`, from its flags and from the config file.
+
+use super::{Problem, session::Session};
+use crate::{
+    config::{Config, PathLimits},
+    report::Run,
+    time::duration,
+    verdict::{Limits, survival::Event},
+};
+use clap::Args;
+use std::{path::Path, time::Duration};
+
+#[derive(Debug, Args)]
+pub(super) struct LimitFlags {
+    /// Exit with 1 if clients cannot write for longer than this at any event, such as 15s.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    max_outage: Option<Duration>,
+
+    /// Exit with 1 if an event loses the writes of more than this time, such as 1s.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    max_loss: Option<Duration>,
+
+    /// Ignore the `limits` of the config file.
+    #[arg(long)]
+    no_config_limits: bool,
+}
+
+/// Rejects unknown events in the config file.
+pub(super) fn check(config: &Config) -> Result<(), Problem> {
+    for (path, limits) in &config.limits {
+        for name in &limits.require {
+            let unknown =
+                |known| Problem::usage(format!("config file: limits.{}.require: unknown event {name:?}; {known}", path.display()));
+            name.parse::<Event>().map_err(unknown)?;
+        }
+    }
+    Ok(())
+}
+
+impl LimitFlags {
+    /// Applies the limits to a finished run. The config file requires only the events that are `selected`.
+    pub(super) fn enforce(&self, run: &mut Run, session: &Session, config: &Config, selected: impl Fn(Event) -> bool) {
+        run.verdict.enforce(|system, redis| {
+            let entries = config.limits.iter().filter(|(path, _)| !self.no_config_limits && covers(path, session, system, redis));
+            let entries: Vec<&PathLimits> = entries.map(|(_, limits)| limits).collect();
+            let is_required = |event: Event| entries.iter().flat_map(|limits| &limits.require).any(|name| name == event.name());
+            Limits {
+                require: Event::ALL.iter().copied().filter(|&event| selected(event) && is_required(event)).collect(),
+                max_outage: self.max_outage.or(entries.iter().filter_map(|limits| limits.max_outage).min()),
+                max_loss: self.max_loss.or(entries.iter().filter_map(|limits| limits.max_loss).min()),
+            }
+        });
+        for (flag, limit) in [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)] {
+            let Some(limit) = limit else { continue };
+            run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
+            if run.verdict.events().next().is_none() {
+                run.unmeasured = Some(format!("{flag}: nothing was measured; it applies to the events of `verify PATH`"));
+            }
+        }
+        run.chosen_by.extend(self.no_config_limits.then(|| "--no-config-limits".to_owned()));
+    }
+}
+
+/// Whether the tested manifests, or the file with the workload of this Redis, are at or below `path`.
+fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
+    let is_below = |file: &Path| matches!((file.canonicalize(), path.canonicalize()), (Ok(file), Ok(path)) if file.starts_with(&path));
+    session.subjects.iter().filter(|subject| subject.system.name == system).any(|subject| {
+        is_below(&subject.system.manifests)
+            || session
+                .wait_for(subject.manifests())
+                .is_ok_and(|set| set.objects.iter().any(|object| object.key().to_string() == redis && is_below(&object.place.file)))
+    })
+}

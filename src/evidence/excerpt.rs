@@ -1,0 +1,49 @@
+//! Reads the source line of a finding and removes its secrets.
+
+use crate::{manifest::Place, redact::Redactor};
+use std::fs;
+
+/// Lines above that can mark a value as a password: `- auth-pass`, `- mymaster`.
+const CONTEXT: usize = 3;
+/// A longer line is generated, and of no use to a reader.
+const LONGEST: usize = 2000;
+
+/// `None` if the line cannot be read or is part of a Secret, whose values YAML can fold beyond recognition.
+pub(super) fn read(place: &Place, redactor: &Redactor) -> Option<String> {
+    // Reading a pipe a second time would block.
+    let index = usize::try_from(place.line).ok()?.checked_sub(1).filter(|_| place.file.is_file())?;
+    let text = fs::read_to_string(&*place.file).ok()?;
+    let lines: Vec<&str> = text.lines().collect();
+    lines.get(index).filter(|line| !line.trim().is_empty() && line.len() <= LONGEST)?;
+    let in_document = |line: &&&str| !line.starts_with("---");
+    let mut document = lines[..index].iter().rev().take_while(in_document).chain(lines[index..].iter().take_while(in_document));
+    if document.any(|line| line.replace([' ', '"', '\''], "").contains("kind:Secret")) {
+        return None;
+    }
+    let source = redactor.text(&lines[index.saturating_sub(CONTEXT)..=index].join("\n"));
+    // Comments and overridden defaults hold passwords that the run never saw.
+    let unused = Redactor::default();
+    unused.object(&source.as_str().into());
+    unused.text(&source).lines().next_back().map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::known("a: b\nargs: [start.sh, hunter22]\n", 2, Some("args: [start.sh, [redacted]]"))]
+    #[case::comment("args: [] # --requirepass former99\n", 1, Some("args: [] # --requirepass [redacted]"))]
+    #[case::secret("data:\n  a: YQ==\nkind: Secret\n", 2, None)]
+    #[case::after_a_secret("kind: Secret\n---\nkind: Pod\n", 3, Some("kind: Pod"))]
+    #[case::no_line("a: b\n", 0, None)]
+    #[case::past_the_end("a: b\n", 2, None)]
+    fn an_excerpt_has_no_secret(#[case] text: &str, #[case] line: u64, #[case] expected: Option<&str>) {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, text).expect("written");
+        let redactor = Redactor::default();
+        redactor.secret(b"hunter22");
+        assert_eq!(read(&Place { line, ..Place::of_file(&file) }, &redactor).as_deref(), expected);
+    }
+}

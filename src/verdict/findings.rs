@@ -1,0 +1,155 @@
+//! The findings of a whole run: each cause once, errors first.
+
+use super::{
+    Outcome, ScenarioResult, Standing, Verdict,
+    finding::{Basis, Finding, Severity},
+    step_and_message,
+    survival::{Fate, Survival},
+};
+use serde::Serialize;
+use std::{cmp::Reverse, fmt};
+
+/// The id of a loss or failure that no rule explains, such as one in an older report.
+pub(crate) const SURVIVAL: &str = "survival";
+
+/// A finding with the manifests that it is about.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Reported {
+    /// The finding, merged over all events.
+    #[serde(flatten)]
+    pub finding: Finding,
+    /// The manifests as the user named them.
+    pub system: String,
+    /// The line to edit, without secrets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub excerpt: Option<String>,
+}
+
+impl Reported {
+    pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
+        let own = &self.finding;
+        self.system == system && (&own.id, &own.subject, &own.place) == (&other.id, &other.subject, &other.place)
+    }
+}
+
+impl Finding {
+    fn merge(&mut self, mut other: Self) {
+        // Severity, basis and text stay together: an observed warning does not prove a predicted error.
+        if (other.severity, other.basis) > (self.severity, self.basis) {
+            std::mem::swap(self, &mut other);
+        }
+        self.events.extend(other.events);
+        self.events.sort_unstable();
+        self.events.dedup();
+    }
+
+    /// `error[sentinel-quorum-unreachable]`.
+    pub(crate) fn label(&self) -> String {
+        let severity = match self.severity {
+            Severity::Warning => "warning",
+            Severity::Untested => "untested",
+            Severity::Error => "error",
+        };
+        format!("{severity}[{}]", self.id)
+    }
+
+    /// The evidence and the fix, each with its name.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let fix = self.fix.iter().map(|fix| ("fix", fix.text.as_str()));
+        let risky = self.fix.iter().filter(|fix| !fix.safe_for_existing_data);
+        let caution = risky.map(|_| ("caution", "Rolling this out can lose existing data. Back it up first."));
+        self.evidence.iter().map(|line| ("evidence", line.as_str())).chain(fix).chain(caution)
+    }
+}
+
+/// The whole finding as plain lines.
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.label(), self.text)?;
+        self.place.iter().try_for_each(|place| write!(f, " ({place})"))?;
+        self.notes().try_for_each(|(name, text)| write!(f, "\n{name}: {text}"))
+    }
+}
+
+impl Survival {
+    /// An observed finding about this Redis and event.
+    pub(crate) fn finding(&self, id: &str, severity: Severity, text: String) -> Finding {
+        let (subject, events) = (self.redis.clone(), vec![self.event]);
+        Finding { id: id.into(), severity, basis: Basis::Observed, text, place: None, subject, events, evidence: Vec::new(), fix: None }
+    }
+}
+
+impl ScenarioResult {
+    /// Its findings. Without any, its causes stand in. A failed event always has an error.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let Some(survival) = &self.survival else { return Vec::new() };
+        let failed = self.outcome.standing() == Standing::Violated;
+        let severity = if failed { Severity::Error } else { Severity::Warning };
+        let derived = |text: &str, place| Finding { place, ..survival.finding(SURVIVAL, severity, text.into()) };
+        let mut all = survival.details.findings.clone();
+        if self.outcome.standing() == Standing::Broken {
+            all.retain(|finding| finding.severity == Severity::Warning);
+        } else if all.is_empty() && (failed || survival.loses()) {
+            all.extend(survival.causes.iter().map(|cause| derived(&cause.text, cause.place.clone())));
+        }
+        if failed && all.iter().all(|finding| finding.severity != Severity::Error) {
+            all.push(derived(step_and_message(&self.outcome).1, self.manifests.first().cloned()));
+        }
+        all
+    }
+}
+
+impl Verdict {
+    /// What is wrong with each Redis: one finding per cause, errors first.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Reported> {
+        let mut all: Vec<Reported> = Vec::new();
+        for (scenario, survival) in self.events() {
+            for finding in self.findings_of(scenario) {
+                if let Some(known) = all.iter_mut().find(|known| known.is(&scenario.system, &finding)) {
+                    known.finding.merge(finding);
+                    continue;
+                }
+                let excerpt = finding.place.as_ref().and_then(|place| survival.details.excerpts.get(&place.to_string())).cloned();
+                all.push(Reported { finding, system: scenario.system.clone(), excerpt });
+            }
+        }
+        all.sort_by_key(|reported| Reverse(reported.finding.severity));
+        all
+    }
+
+    /// The findings of a scenario, and `not-tested` if it was skipped or nothing could be tried on its Redis.
+    pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
+        let mut all = scenario.findings();
+        let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else { return all };
+        let mut events = self.events().filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
+        let untested = matches!(scenario.outcome, Outcome::Skipped { .. })
+            || events.all(|(other, its)| its.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken);
+        if untested && all.iter().all(|finding| finding.severity == Severity::Warning) {
+            let reason = survival.reason.as_deref().unwrap_or(step_and_message(&scenario.outcome).1);
+            let text = format!("{} was not tested: {reason}", survival.name());
+            all.push(Finding { place: scenario.manifests.first().cloned(), ..survival.finding("not-tested", Severity::Untested, text) });
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verdict::survival::Event;
+
+    #[test]
+    fn a_cause_is_reported_once_with_its_worst_severity() {
+        let lost = |event| Survival::sample(event, Fate::Loses, None);
+        let verdict = Verdict::of_events([
+            lost(Event::NodeLost).with("a", Severity::Warning, "other").with("b", Severity::Warning, "mild"),
+            lost(Event::PodDeleted).with("b", Severity::Error, "bad"),
+        ]);
+        let findings = verdict.findings();
+        assert_eq!(findings.iter().map(|reported| reported.finding.text.as_str()).collect::<Vec<_>>(), ["bad", "other"]);
+        assert_eq!(findings[0].finding.events, [Event::PodDeleted, Event::NodeLost]);
+        assert_eq!(verdict.survivals()[0].results[&Event::NodeLost].findings, [0, 1]);
+    }
+}
