@@ -3,6 +3,7 @@
 mod sharing;
 mod subject;
 
+use crate::{manifest::Roles, survival::{events::Needs, run::unmet_need}};
 use crate::{
     evidence::slug,
     mutants::Mutant,
@@ -125,7 +126,7 @@ impl Case {
     pub async fn for_each_redis(cases: Vec<Self>) -> Vec<Self> {
         let mut all = Vec::new();
         for case in cases {
-            let names = if case.is_generic() { case.subject.redis().await } else { Vec::new() };
+            let names = if case.tests_one_redis() { case.subject.redis().await } else { Vec::new() };
             if names.len() < 2 {
                 all.push(case);
                 continue;
@@ -136,6 +137,33 @@ impl Case {
             }));
         }
         all
+    }
+
+    /// The same cases without the events that the manifests rule out, such as a failover of a single Redis.
+    pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
+        let mut applicable = Vec::new();
+        for case in Self::known_to_compose(cases).await {
+            if let Some(event) = case.event().filter(|event| event.spec().needs != Needs::Any) {
+                // The other events report why a set cannot be read.
+                let Ok((set, _)) = case.subject.needed().await else { continue };
+                let roles = Roles::of(&set);
+                if roles.redis.get(case.redis.unwrap_or(0)).is_none_or(|redis| unmet_need(&roles, redis, event).is_some()) {
+                    continue;
+                }
+            }
+            applicable.push(case);
+        }
+        applicable
+    }
+
+    /// Whether the scenario deploys one Redis with what it needs, and not the whole system.
+    pub(crate) fn tests_one_redis(&self) -> bool {
+        self.scenario.steps.iter().any(|step| step.value == "Redis runs with only what it needs")
+    }
+
+    /// The events that its steps inject.
+    fn injected(&self) -> impl Iterator<Item = survival::Event> {
+        self.scenario.steps.iter().filter_map(|step| step.value.strip_suffix(" happens to it")?.trim_matches(['"', '\'']).parse().ok())
     }
 
     /// Whether the scenario has that tag.

@@ -7,6 +7,7 @@ mod keeping;
 mod trial;
 
 pub use crate::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
+use crate::survival::check::STALLED;
 use crate::{
     case::order,
     evidence::Store,
@@ -52,24 +53,29 @@ pub struct Runner {
     pub calm: Duration,
 }
 
+/// One run of a case. A case runs again at most once without an exporter that crashes, and once after a stall.
+#[derive(Clone)]
+struct Attempt {
+    index: usize,
+    number: u32,
+    /// Why an earlier attempt gave no verdict.
+    stalled: Option<String>,
+}
+
 impl Runner {
     /// Runs all cases, those first that keep others waiting, and gives their results in the order of the cases.
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
         let mut results = Vec::with_capacity(cases.len());
-        let mut open: Vec<usize> = (0..cases.len()).collect();
-        // The second round is for the cases that a crashing exporter stopped in the first.
-        for is_last in [false, true] {
-            let indices = std::mem::take(&mut open);
-            for (result, &index) in self.round(cases, &indices, is_last).await.into_iter().zip(&indices) {
+        let mut open: Vec<Attempt> = (0..cases.len()).map(|index| Attempt { index, number: 1, stalled: None }).collect();
+        while !open.is_empty() {
+            let attempts = std::mem::take(&mut open);
+            for (result, attempt) in self.round(cases, &attempts).await.into_iter().zip(attempts) {
                 match result {
-                    Some(result) => results.push((index, result)),
-                    None => open.push(index),
+                    Ok(result) => results.push((attempt.index, result)),
+                    Err(next) => open.push(next),
                 }
-            }
-            if open.is_empty() {
-                break;
             }
         }
         results.sort_by_key(|(index, _)| *index);
@@ -78,9 +84,11 @@ impl Runner {
         results
     }
 
-    /// Runs the cases with these indices. A case that needs another round has no result.
-    async fn round(&self, cases: &[Case], indices: &[usize], is_last: bool) -> Vec<Option<ScenarioResult>> {
-        let cases: &[Case] = &indices.iter().map(|&index| cases[index].clone()).collect::<Vec<_>>();
+    /// Runs these attempts. Each gives a result, or the attempt for the next round.
+    async fn round(&self, cases: &[Case], attempts: &[Attempt]) -> Vec<Result<ScenarioResult, Attempt>> {
+        let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
+// The load of the first round may have caused the stall.
+let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
         let steps = World::collection();
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
         let mut waiting = VecDeque::from(order(cases).await);
@@ -88,7 +96,7 @@ impl Runner {
         let mut results = vec![None; cases.len()];
         let mut weight = 0;
         loop {
-            while weight < self.jobs
+            while weight < jobs
                 && !self.cancel.is_cancelled()
                 && let Some((index, own)) = waiting.pop_front()
             {
@@ -96,7 +104,7 @@ impl Runner {
                 let own = if self.jobs == 1 { 1 } else { own };
                 weight += own;
                 let (steps, places) = (&steps, &places);
-                running.push(async move { (index, own, self.case(indices[index], &cases[index], steps, places, is_last).await) });
+                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], steps, places).await) });
             }
             let Some((index, own, result)) = running.next().await else { break };
             weight -= own;
@@ -108,22 +116,15 @@ impl Runner {
                 Some(result) => result,
                 None => {
                     let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
-                    Some(self.result(case, left_alone(&places, case, outcome).await, Instant::now()))
+                    Ok(self.result(case, left_alone(&places, case, outcome).await, Instant::now()))
                 }
             });
         }
         all
     }
 
-    async fn case(
-        &self,
-        index: usize,
-        case: &Case,
-        steps: &Collection<World>,
-        places: &Arc<Places>,
-        is_last: bool,
-    ) -> Option<ScenarioResult> {
-        let began = Instant::now();
+    async fn case(&self, attempt: &Attempt, case: &Case, steps: &Collection<World>, places: &Arc<Places>) -> Result<ScenarioResult, Attempt> {
+        let (index, began) = (attempt.index, Instant::now());
         self.tell(Event::ScenarioStarted { index });
         let evidence = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
             Ok(evidence) => evidence,
@@ -132,12 +133,16 @@ impl Runner {
                 let outcome = Outcome::Broken { step: String::new(), message };
                 let result = self.result(case, left_alone(places, case, outcome).await, began);
                 self.tell(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
-                return Some(result);
+                return Ok(result);
             }
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
-        let again = failure.is_some() && world.has_crashing_exporter().await && !is_last;
+        let stalled = match &outcome {
+            Outcome::Broken { message, .. } if attempt.stalled.is_none() && message.contains(STALLED) => Some(message.clone()),
+            _ => None,
+        };
+        let again = stalled.is_some() || failure.is_some() && world.has_crashing_exporter().await && attempt.number == 1;
         world.gather().await;
         let stays = !again && self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
         let outcome = if stays { outcome } else { world.leave(outcome).await };
@@ -148,7 +153,7 @@ impl Runner {
             outcome => outcome,
         };
         let mut result = self.result(case, outcome, began);
-        result.steps = begun;
+        (result.steps, result.retried) = (begun, attempt.stalled.clone());
         if let Some(failure) = failure {
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
@@ -169,14 +174,15 @@ impl Runner {
             result.outcome = Outcome::Broken { step: "writing the evidence".into(), message: format!("{:#}", anyhow::Error::from(error)) };
         }
         if again {
-            self.tell(Event::StepStarted { index, text: "waits to run again without the exporter that crashes".into() });
-            return None;
+            let why = if stalled.is_some() { "after a stall" } else { "without the exporter that crashes" };
+            self.tell(Event::StepStarted { index, text: format!("waits to run again {why}") });
+            return Err(Attempt { index, number: attempt.number + 1, stalled });
         }
         self.tell(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         if stays {
             self.keeping.keep(result.clone(), world);
         }
-        Some(result)
+        Ok(result)
     }
 
     async fn steps(

@@ -119,3 +119,31 @@ pub async fn pause(time: Duration) {
 async fn nap(time: Duration) {
     tokio::time::sleep(time).await;
 }
+
+/// The answer of one poll in a wait whose condition and deadline change.
+pub(crate) enum Poll<T> {
+    Ready(T),
+    /// What is awaited, and for how much longer at most.
+    Pending(String, Duration),
+}
+
+/// Polls until `ask` is ready; `ask` decides when to give up. The longer one thing is awaited, the rarer the polls.
+pub(crate) async fn poll<T, E>(shortest: Duration, mut ask: impl AsyncFnMut() -> Result<Poll<T>, E>) -> Result<T, E> {
+    const LONGEST: Duration = Duration::from_millis(500);
+    let (mut shown, mut since, mut deadline, mut open) = (None, Instant::now(), Instant::now(), None);
+    loop {
+        let (what, left) = match ask().await? {
+            Poll::Ready(value) => return Ok(value),
+            Poll::Pending(what, left) => (what, left),
+        };
+        let (now, is_new) = (Instant::now(), shown.as_ref() != Some(&what));
+        if is_new || now + left > deadline + LONGEST {
+            deadline = now + left;
+            drop(open.replace(Open::new(&what, deadline)));
+        }
+        if is_new {
+            (shown, since) = (Some(what), now);
+        }
+        nap((since.elapsed() / 5).max(shortest).min(LONGEST)).await;
+    }
+}

@@ -6,7 +6,7 @@ mod documents;
 mod report;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use documents::{is_only_undecided, run};
+use documents::run;
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -16,15 +16,6 @@ use std::{
 /// One after the other: each fills the machine by itself.
 static MACHINE: Mutex<()> = Mutex::new(());
 
-#[test]
-fn a_second_try_never_hides_what_failed() {
-    let scenario = |outcome: &str, words: &str| (outcome.to_owned(), words.to_owned());
-    let undecided = scenario("broken", "it took part in nothing (TILT mode)");
-    assert!(is_only_undecided(&[undecided.clone(), scenario("passed", "")]));
-    assert!(!is_only_undecided(&[undecided.clone(), scenario("failed", "300 writes are lost")]));
-    assert!(!is_only_undecided(&[undecided, scenario("broken", "no pod starts")]));
-    assert!(!is_only_undecided(&[scenario("passed", "")]));
-}
 
 #[test]
 fn every_guarantee_of_every_document_holds_on_this_machine() {

@@ -133,6 +133,7 @@ const DISTURBING: &[&str] = &[
     "\"node-drained\" happens to it",
     "\"node-rebooted\" happens to it",
     "\"node-lost\" happens to it",
+    "\"failover\" happens to it",
     "the node that runs Redis is lost",
     "the node that runs Redis is drained",
     "the node that runs the master is lost",

@@ -6,7 +6,7 @@ Feature: What a Redis keeps
   Rule: What Redis acknowledged outlives a restart of its container as far as the manifests promise
 
     Scenario Outline: <event>
-      Given Redis runs from the manifests
+      Given Redis runs with only what it needs
       And clients have written to it
       When "<event>" happens to it
       Then what was acknowledged is kept as far as the manifests promise
@@ -25,7 +25,7 @@ Feature: What a Redis keeps
   Rule: What Redis acknowledged outlives the deletion of its pod as far as the manifests promise
 
     Scenario Outline: <event>
-      Given Redis runs from the manifests
+      Given Redis runs with only what it needs
       And clients have written to it
       When "<event>" happens to it
       Then what was acknowledged is kept as far as the manifests promise
@@ -45,7 +45,7 @@ Feature: What a Redis keeps
 
     @long @disruptive @node-rebooted @demo
     Scenario: node-rebooted
-      Given Redis runs from the manifests
+      Given Redis runs with only what it needs
       And clients have written to it
       When "node-rebooted" happens to it
       Then what was acknowledged is kept as far as the manifests promise
@@ -55,14 +55,14 @@ Feature: What a Redis keeps
 
     @rollout
     Scenario: rollout
-      Given Redis runs from the manifests
+      Given Redis runs with only what it needs
       And clients have written to it
       When "rollout" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
     @disruptive @node-drained
     Scenario: node-drained
-      Given Redis runs from the manifests
+      Given Redis runs with only what it needs
       And clients have written to it
       When "node-drained" happens to it
       Then what was acknowledged is kept as far as the manifests promise
@@ -72,7 +72,7 @@ Feature: What a Redis keeps
 
     @long @disruptive @node-lost
     Scenario: node-lost
-      Given Redis runs from the manifests
+      Given Redis runs with only what it needs
       And clients have written to it
       When "node-lost" happens to it
       Then what was acknowledged is kept as far as the manifests promise

@@ -27,7 +27,7 @@ impl Case {
     /// What its scenario may do, as the tags say.
     #[must_use]
     pub fn manner(&self) -> Manner {
-        if self.is_tagged(DISRUPTIVE) {
+        if self.is_tagged(DISRUPTIVE) || self.injected().any(|event| event.spec().disruptive) {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {
             Manner::Looks
@@ -159,8 +159,8 @@ pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
     let mut order = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
         let weight = case.subject.weight().await;
-        // Where only survival is asked, nobody measures how soon a Sentinel acts, and pods mostly wait for their probes.
-        order.push((index, if case.is_generic() { weight.div_ceil(5) } else { weight }));
+        // Without applications and exporters, pods mostly wait for their probes.
+        order.push((index, if case.tests_one_redis() { weight.div_ceil(3) } else { weight }));
     }
     order.sort_by_cached_key(|&(index, weight)| {
         let case = &cases[index];

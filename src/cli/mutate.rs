@@ -1,5 +1,6 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
 
+use crate::survival::events::Needs;
 use super::{
     Arguments, Problem,
     home::near,
@@ -83,8 +84,16 @@ impl Mutate {
         let what = self.what.or_everything();
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
-        let trials = Trial::of(&session.subjects, |mutant| {
+        let mut trials = Trial::of(&session.subjects, |mutant| {
             self.what.takes(mutant.guarantee) && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
+        });
+        trials.retain(|trial| match (trial.baseline[0].event().map(|event| event.spec().needs), &trial.mutant.change) {
+            (Some(Needs::Any), _) => trial.system != super::what::REPLICATED || !self.what.names_given().is_empty(),
+            // The mutants of failover fit only some manifests.
+            (Some(_), mutants::Change::Objects(change)) => {
+                session.wait_for(trial.baseline[0].subject.manifests()).is_ok_and(|set| change(&mut set.as_ref().clone()))
+            }
+            _ => true,
         });
         // Several mutants share a baseline scenario: it is tried once.
         let mut baseline: Vec<Case> = Vec::new();

@@ -119,9 +119,9 @@ impl Verify {
         let cases = Case::of(&session.subjects, repeat, |guarantee, scenario| {
             self.takes_event(scenario) && self.what.takes(guarantee) && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
-        // An event that was asked for is tried, whatever it is called elsewhere.
-        let cases = if self.events.is_empty() { session.wait_for(Case::known_to_compose(cases)) } else { cases };
         let cases = session.wait_for(Case::for_each_redis(cases));
+        // An event that was asked for gets an answer, even if it cannot happen.
+        let cases = if self.events.is_empty() { session.wait_for(Case::applicable(cases)) } else { cases };
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
         verdict.remarks.extend(crowded(&verdict));

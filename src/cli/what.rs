@@ -79,6 +79,9 @@ fn jobs(place: &Place) -> u16 {
     }
 }
 
+/// The manifests on which `mutate` tries the mutants of failover by default.
+pub(super) const REPLICATED: &str = "k8s/aikernel";
+
 impl What {
     /// The same, or where no system was named all that come with the product, one of them for the generic features as well.
     pub(super) fn or_everything(&self) -> Self {
@@ -86,7 +89,7 @@ impl What {
             return self.clone();
         }
         let systems = BUILT_IN.iter().map(|(system, _)| (*system).to_owned());
-        let generic = Some("k8s/mcp").filter(|path| Path::new(path).is_dir()).map(ToOwned::to_owned);
+        let generic = ["k8s/mcp", REPLICATED].into_iter().filter(|path| Path::new(path).is_dir()).map(ToOwned::to_owned);
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }
 

@@ -2,6 +2,7 @@
 
 mod links;
 
+use crate::target::Capability;
 use crate::{
     manifest::{ObjectKey, json},
     target::{ContainerRef, Kill, Process, Target, TargetError},
@@ -40,6 +41,10 @@ pub enum Deletion {
 
 /// How long a proof may take beyond what the pod's own grace allows: signals and status travel in milliseconds locally, in seconds on a cluster.
 const PROOF: Duration = Duration::from_secs(20);
+/// The controller manager's grace for a silent node is 50 s by default, and its round 5 s.
+pub(crate) const NODE_MONITOR: Duration = Duration::from_secs(60);
+/// How long a drain asks again for a pod that a disruption budget protects.
+pub(crate) const DRAIN: Duration = Duration::from_secs(60);
 /// As often as `kubectl drain` asks again.
 const AGAIN: Duration = Duration::from_secs(5);
 
@@ -59,8 +64,7 @@ pub async fn delete_pod(target: &dyn Target, pod: &Value, how: Deletion) -> Resu
 /// Waits until the pod is gone that was told to go.
 async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
     let (key, uid) = (key_of(pod), &pod["metadata"]["uid"]);
-    let grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
-    Until::within(Duration::from_secs(grace) + PROOF)
+    Until::within(grace_period(pod) + PROOF)
         .on(target.changes())
         .met(format!("{key} with uid {uid} to be gone"), || async {
             Ok(match target.get(&key).await? {
@@ -91,6 +95,72 @@ pub async fn kill_container(target: &dyn Target, container: &ContainerRef, how: 
         })
         .await?;
     Ok(before)
+}
+
+pub(crate) fn grace_period(pod: &Value) -> Duration {
+    Duration::from_secs(pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30))
+}
+
+/// Sends SIGTERM, and SIGKILL after the grace period, as the kubelet does. Returns whether SIGKILL was needed.
+pub(crate) async fn terminate_container(target: &dyn Target, container: &ContainerRef, grace: Duration) -> Result<bool, FaultError> {
+    let before = target.process(container).await?;
+    target.kill(container, Kill::Term).await?;
+    let poll = || async {
+        match target.process(container).await {
+            Ok(now) if now == before => Ok(Look::NotYet("it runs".into())),
+            Ok(_) | Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
+            Err(error) => Err(FaultError::from(error)),
+        }
+    };
+    match Until::within(grace).on(target.changes()).met(format!("{container} to end by SIGTERM"), poll).await {
+        Err(FaultError::Unproved(_)) => match kill_container(target, container, Kill::Kill).await {
+            // It ended before the pod's status showed that.
+            Err(FaultError::Target(TargetError::Missing(_))) => Ok(false),
+            killed => killed.map(|_| true),
+        },
+        ended => ended.map(|()| false),
+    }
+}
+
+/// Does what `kubectl rollout restart` does. Returns whether the strategy is `OnDelete`, so that the caller must delete the old pods.
+pub(crate) async fn restart_workload(target: &dyn Target, workload: &ObjectKey) -> Result<bool, FaultError> {
+    let stamp = format!("{:?}", std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let patch = json!({ "spec": { "template": { "metadata": { "annotations": { "redis-conformance/restarted": stamp } } } } });
+    Ok(target.patch(workload, &patch).await?["spec"]["updateStrategy"]["type"] == "OnDelete")
+}
+
+/// Fails unless a node can be stopped and its pods have another one to go to.
+pub(crate) async fn can_break_nodes(target: &dyn Target) -> Result<(), TargetError> {
+    target.capability(Capability::NodeFaults).await?;
+    target.capability(Capability::Nodes(2)).await
+}
+
+/// How long a pod stays bound to an unreachable node.
+pub(crate) fn toleration(pod: &Value) -> Duration {
+    let mut unreachable = json::list(pod, "/spec/tolerations").iter().filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable");
+    Duration::from_secs(unreachable.find_map(|toleration| toleration["tolerationSeconds"].as_u64()).unwrap_or(300))
+}
+
+/// Waits until the pods of a lost node are evicted, then deletes them by force, as an administrator does who knows that it is off.
+pub(crate) async fn remove_pods_of_lost_node(target: &dyn Target, node: &str, namespace: &str, slack: Duration) -> Result<(), FaultError> {
+    let mut pods = target.list("Pod", Some(namespace)).await?;
+    pods.retain(|pod| pod["spec"]["nodeName"] == node && json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet"));
+    for pod in &pods {
+        let key = key_of(pod);
+        let evicted = Until::within(toleration(pod) + slack).on(target.changes()).met(format!("{key} to be evicted from its lost node"), || async {
+            Ok(match target.get(&key).await?.filter(|now| now["metadata"]["uid"] == pod["metadata"]["uid"]) {
+                Some(now) if now["metadata"]["deletionTimestamp"].is_null() => Look::NotYet("it is bound to the node".into()),
+                now => Look::Ready(now.is_some()),
+            })
+        });
+        match evicted.await {
+            // A pod may tolerate the loss of its node for ever.
+            Ok(true) | Err(FaultError::Unproved(_)) => delete_pod(target, pod, Deletion::ByForce).await?,
+            Ok(false) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 /// Freezes the container; proof is that its process is there and stands still.

@@ -1,5 +1,6 @@
-//! Mutants of the generic features, tried on the manifests of `mcp`.
+//! Mutants of the generic features, tried on the manifests of `mcp`; those of failover on `aikernel`.
 
+use super::change::file;
 use super::{
     Change, Killer, Mutant,
     change::{CONTAINER, more_options, redis_workload, set},
@@ -41,6 +42,27 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-5",
         what: "the claim is mounted at /srv",
         change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/mountPath"), json!("/srv"))),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+    },
+    Mutant {
+        name: "quorum-above-the-sentinels",
+        guarantee: "GEN-6",
+        what: "a quorum of 4 among three Sentinels",
+        change: Change::Objects(|all| file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 4")),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "the quorum is 4" },
+    },
+    Mutant {
+        name: "no-promotable-replica",
+        guarantee: "GEN-7",
+        what: "replica-priority 0: no replica may take over",
+        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "dir /data", "dir /data\nreplica-priority 0")),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "replica-priority" },
+    },
+    Mutant {
+        name: "data-only-in-replicas",
+        guarantee: "GEN-8",
+        what: "dir /tmp: the data lives only as long as one pod does",
+        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "dir /data", "dir /tmp")),
         killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
     },
 ];

@@ -15,7 +15,7 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
     let failed =
         || cases.iter().zip(results.iter()).enumerate().filter(|(_, (_, result))| matches!(result.outcome, Outcome::Failed { .. }));
     let is_blocked = |case: &Case, result: &ScenarioResult| {
-        if case.is_generic() || case.mutant.is_some() || case.is_tagged(DEPLOYS) {
+        if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS) {
             return false;
         }
         if case.subject.crashes().iter().any(|crash| result.cause.as_ref().is_some_and(|cause| cause.text == crash.cause.text)) {
@@ -35,7 +35,7 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
 
 /// A derived variant that does not start is skipped, because our change may be the cause. It is not if the unchanged manifests fail alike.
 fn lift_doubts(cases: &[Case], results: &mut [ScenarioResult]) {
-    for (index, case) in cases.iter().enumerate().filter(|(_, case)| !case.is_generic() && case.mutant.is_none()) {
+    for (index, case) in cases.iter().enumerate().filter(|(_, case)| !case.tests_one_redis() && case.mutant.is_none()) {
         let base = &results[index];
         if !matches!(base.outcome, Outcome::Failed { .. }) || !failed_setup(case, base).is_some_and(|step| BASE.contains(&step)) {
             continue;

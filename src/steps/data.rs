@@ -82,6 +82,17 @@ impl Data {
         self.writing.as_ref().map(Writing::progress)
     }
 
+    /// Whether clients have made more than this many acknowledged writes, or are still writing.
+    pub(super) fn has_more_than(&self, writes: usize) -> bool {
+        self.writing.is_some() || self.ledger.acknowledged() > writes
+    }
+
+    /// Adds writes that the survival engine made.
+    pub(super) fn record(&mut self, ledger: Ledger, evidence: &Evidence) {
+        self.ledger.extend(ledger);
+        evidence.file("ledger.jsonl", self.ledger.to_json_lines());
+    }
+
     /// Somebody has looked what is still there.
     pub(super) fn was_compared(&mut self, comparison: &Comparison) {
         self.compared = Some(comparison.clone());
@@ -199,8 +210,7 @@ impl World {
         if let Some(on_the_way) = ledger.outage() {
             return Err(Failure::broken(failed(&on_the_way)));
         }
-        self.data.ledger.extend(ledger.clone());
-        self.stage.evidence().file("ledger.jsonl", self.data.ledger.to_json_lines());
+        self.data.record(ledger.clone(), self.stage.evidence());
         self.nothing_is_held_back(endpoint).await?;
         Ok(ledger)
     }
@@ -234,9 +244,13 @@ impl World {
     /// Holds the ledger against what Redis has now.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
         let ledger = self.data.ledger(self.stage.evidence()).await?;
-        let endpoint = self.present_master().await?;
-        let client = self.client().await?;
-        let comparison = client.compare(&ledger, &endpoint).await?;
+        let comparison = match self.trial.run() {
+            Some(run) => run.compare(&ledger).await?,
+            None => {
+                let endpoint = self.present_master().await?;
+                self.client().await?.compare(&ledger, &endpoint).await?
+            }
+        };
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         let outages = Outage::each(&ledger.writes, &self.faults_unix_ns(), Some(&comparison));
         let worst = [Outage::longest(&outages), outages.iter().max_by_key(|outage| outage.recovery_point())];
@@ -282,16 +296,6 @@ async fn clients_have_written_to_the_cache(world: &mut World) -> Step {
     world.write(cache().count(300)).await
 }
 
-/// Writes 300 strings and stream entries to the Redis under test and records them. Works with any manifests.
-#[given("clients have written to it")]
-async fn clients_have_written(world: &mut World) -> Step {
-    if world.stage.case.is_generic() {
-        return world.write_to_each().await;
-    }
-    world.learn_means().await?;
-    let mixed = Workload { places: vec![Place::new(0, "redis-conformance:{}")], kind: Kind::Mixed, ..Workload::default() };
-    world.write(mixed.count(300)).await
-}
 
 /// Writes 300 entries to streams with consumer groups and records them. Some entries are delivered but not acknowledged.
 #[given("clients have written streams with groups and pending entries")]
@@ -341,26 +345,6 @@ async fn every_write_is_lost(world: &mut World) -> Step {
     Err(failure.pointing_to(world.stage.place_of_data()))
 }
 
-/// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data, such as with a volume claim.
-#[then("what was acknowledged is kept as far as the manifests promise")]
-async fn kept_as_far_as_promised(world: &mut World) -> Step {
-    if world.stage.case.is_generic() {
-        return world.tell_survival().await;
-    }
-    let (_, comparison) = world.comparison().await?;
-    let promise = world.fault.promise()?;
-    if comparison.is_whole() {
-        world.stage.note(format!("keeps: {comparison}"));
-        return Ok(());
-    }
-    match promise {
-        Some(promise) => Err(Failure::violated(format!("{promise}, and yet: {comparison}")).pointing_to(world.stage.place_of_data())),
-        None => {
-            world.stage.note(format!("loses, as the manifests promise nothing here: {comparison}"));
-            Ok(())
-        }
-    }
-}
 
 /// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]

@@ -102,9 +102,6 @@ impl World {
 /// Applies the manifests and waits until Redis is ready. Most scenarios begin with this phrase.
 #[given("Redis runs from the manifests")]
 async fn redis_runs_from_the_manifests(world: &mut World) -> Step {
-    if world.stage.case.is_generic() {
-        return world.run_any_set().await;
-    }
     let set = world.stage.take_set(".").await?;
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await

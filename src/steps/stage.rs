@@ -49,6 +49,8 @@ pub(in crate::steps) struct Stage {
     roles: OnceCell<Arc<Roles>>,
     applied: Option<Applied>,
     mutated: bool,
+    /// The set holds only what Redis needs, and has a stand-in for all that is in no file.
+    is_complete: bool,
     /// A storage class that this scenario must not have.
     pub(in crate::steps) absent_class: Option<String>,
     /// The tree as this scenario may change it, and the folder that goes with the scenario.
@@ -86,6 +88,7 @@ impl Stage {
             roles: OnceCell::new(),
             applied: None,
             mutated: false,
+            is_complete: false,
             absent_class: None,
             copy: None,
         }

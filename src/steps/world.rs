@@ -103,6 +103,7 @@ impl World {
 
     /// Ends what the scenario itself does, and gathers what the target knows.
     pub async fn gather(&mut self) {
+        self.trial.stop().await;
         self.data.stop_writing(self.stage.evidence()).await;
         self.fault.stop_observing(self.stage.evidence()).await;
         self.stage.gather().await;

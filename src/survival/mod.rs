@@ -13,7 +13,7 @@ pub(crate) mod view;
 mod deadline;
 mod replies;
 
-use crate::{fault::FaultError, target::TargetError, traffic::TrafficError, wait::TimedOut};
+use crate::{fault::FaultError, target::TargetError, traffic::TrafficError};
 pub use events::Event;
 pub use result::{Failover, Fate, InFlight, Severity};
 
@@ -26,8 +26,6 @@ pub(crate) enum Error {
     Traffic(#[from] TrafficError),
     #[error(transparent)]
     Fault(#[from] FaultError),
-    #[error(transparent)]
-    TimedOut(#[from] TimedOut),
     #[error("the cluster returned an invalid object: {0}")]
     Object(#[from] serde_json::Error),
     /// The deployment cannot be tested; the text has the remedy.

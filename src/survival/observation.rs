@@ -40,6 +40,8 @@ pub(crate) struct Observation {
     /// Kubernetes events of type `Warning`, and `Killing` events.
     pub(crate) warnings: Vec<Warning>,
     pub(crate) crashes: Vec<Crash>,
+    /// Sentinels, replicas and proxies that did not run: workload, container and the image that is not available.
+    pub(crate) left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
     pub(crate) stuck_rollout: Option<String>,
     /// Evidence that the machine stalled after the event began.
@@ -71,6 +73,8 @@ pub(crate) struct Fault {
     pub(crate) election: Option<Election>,
     /// Redis was down until the run gave the node or the pod back.
     pub(crate) waits: bool,
+    /// A replica took over, and clients did not follow.
+    pub(crate) stranded: Option<Problem>,
     /// SIGTERM did not stop Redis within the grace period.
     pub(crate) outlived_grace: bool,
 }

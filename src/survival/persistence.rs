@@ -86,3 +86,58 @@ fn storage(volume: &Volume) -> Storage {
         None => Storage::OtherVolume,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[rstest::rstest]
+    #[case(Storage::Claim, true, true, Event::NodeLost, true)]
+    #[case(Storage::Claim, false, true, Event::PodDeleted, true)]
+    #[case(Storage::Claim, false, true, Event::PodForceDeleted, false)]
+    #[case(Storage::Claim, false, true, Event::ContainerKilled, false)]
+    #[case(Storage::Claim, false, false, Event::PodDeleted, false)]
+    #[case(Storage::EmptyDir, true, true, Event::ContainerKilled, true)]
+    #[case(Storage::EmptyDir, true, true, Event::PodDeleted, false)]
+    #[case(Storage::Container, true, true, Event::ContainerTerminated, false)]
+    fn a_promise_needs_a_place_and_a_file(
+        #[case] storage: Storage,
+        #[case] append_only: bool,
+        #[case] snapshots: bool,
+        #[case] event: Event,
+        #[case] promised: bool,
+    ) {
+        let persistence = Persistence { storage, append_only, snapshots, directory: "/data".into(), volume: None };
+        assert_eq!(persistence.promise(event).is_some(), promised);
+    }
+
+    #[rstest::rstest]
+    #[case("3600 1", "default", true)]
+    #[case("3600 1", "nosave force", false)]
+    #[case("3600 1", "", true)]
+    #[case("", "default", false)]
+    #[case("", "save", true)]
+    fn a_snapshot_at_the_end_is_a_matter_of_two_settings(#[case] save: &str, #[case] at_the_end: &str, #[case] saves: bool) {
+        let setting = |name: &str| if name == "save" { save } else { at_the_end }.to_owned();
+assert_eq!(Persistence::of(&PodSpec::default(), "redis", setting).snapshots, saves);
+    }
+
+    #[rstest::rstest]
+    #[case::a_claim_that_was_meant_to_hold_it("/data", &[("/elsewhere", true)], Storage::BesideClaim)]
+    #[case::a_claim_for_something_else("/data", &[("/backup", true), ("/data", false)], Storage::EmptyDir)]
+    #[case::the_innermost_mount("/data/redis", &[("/data", true), ("/data/redis", false)], Storage::EmptyDir)]
+    #[case::the_claim_itself("/data/redis", &[("/data", true), ("/etc/redis", false)], Storage::Claim)]
+    #[case::none("/data", &[("/etc/redis", false)], Storage::Container)]
+    fn data_lies_where_the_innermost_mount_puts_it(#[case] directory: &str, #[case] mounts: &[(&str, bool)], #[case] expected: Storage) {
+        let names = mounts.iter().map(|(path, is_claim)| {
+            let volume =
+                if *is_claim { json!({ "name": path, "persistentVolumeClaim": {} }) } else { json!({ "name": path, "emptyDir": {} }) };
+            (json!({ "name": path, "mountPath": path }), volume)
+        });
+        let (mounts, volumes): (Vec<Value>, Vec<Value>) = names.unzip();
+        let pod = json!({ "spec": { "containers": [{ "name": "redis", "volumeMounts": mounts }], "volumes": volumes } });
+        let pod = PodSpec::deserialize(&pod["spec"]).expect("a pod");
+assert_eq!(Persistence::of(&pod, "redis", |_| directory.into()).storage, expected);
+    }
+}

@@ -131,4 +131,8 @@ pub(crate) enum SymptomKind {
         sample: usize,
     },
     StuckRollout,
+    /// The run had to form the Redis Cluster.
+    ClusterNotFormed,
+    /// A part of the deployment did not run.
+    LeftOut { part: usize },
 }

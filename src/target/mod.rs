@@ -17,6 +17,7 @@ pub mod local;
 pub mod local;
 mod manner;
 mod obstacle;
+mod owner;
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
 mod schedulable;
 
@@ -28,6 +29,7 @@ use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use links::{Link, Loss};
 pub use manner::Manner;
+pub(crate) use owner::is_of;
 pub use obstacle::{Obstacle, RESTARTS, hopeless};
 use serde_json::Value;
 use std::{

@@ -6,6 +6,8 @@ use serde_json::Value;
 /// Twice may be a race with another pod at the start; three ends in a row are the container's own.
 pub const RESTARTS: u64 = 2;
 
+const CRASH_LOOP: &str = "ends again and again";
+
 /// Why a pod will never become ready by waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
@@ -18,6 +20,11 @@ pub struct Obstacle {
 }
 
 impl Obstacle {
+    /// Whether the container runs and exits, so that a later start may still succeed.
+    pub(crate) fn is_crash_loop(&self) -> bool {
+        self.words.contains(CRASH_LOOP)
+    }
+
     fn of(words: String) -> Self {
         Self { words, missing: false, ending: None }
     }
@@ -55,7 +62,7 @@ pub fn hopeless(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
             "CrashLoopBackOff" if status["restartCount"].as_u64().unwrap_or(0) >= restarts => {
                 let last = &status["lastState"]["terminated"];
                 let words = format!(
-                    "container {name} ends again and again: {} with exit code {}: {}",
+                    "container {name} {CRASH_LOOP}: {} with exit code {}: {}",
                     text(last, "/reason"),
                     last["exitCode"],
                     text(last, "/message").trim()

@@ -125,6 +125,23 @@ impl Comparison {
         Ok(judge.result)
     }
 
+    /// Adds the comparison of other keys.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.acknowledged += other.acknowledged;
+        self.kept += other.kept;
+        self.lost += other.lost;
+        self.changed += other.changed;
+        self.phantom += other.phantom;
+        self.unknown_kept += other.unknown_kept;
+        self.unknown_lost += other.unknown_lost;
+        for (run_id, missed) in &other.missed_of {
+            *self.missed_of.entry(run_id.clone()).or_default() += missed;
+        }
+        self.differences.extend_from_slice(&other.differences);
+        self.missed_unix_ns.extend(&other.missed_unix_ns);
+        self.loss = (!self.missed_unix_ns.is_empty()).then(|| Loss::of(self.missed_unix_ns.iter().copied()));
+    }
+
     /// Every acknowledged write is there, and nothing that should not be.
     #[must_use]
     pub fn is_whole(&self) -> bool {

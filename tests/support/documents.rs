@@ -21,29 +21,13 @@ pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// Whether nothing is wrong with a guarantee but that a Sentinel waited for a busy disk: for thirty seconds it then takes part in no failover,
-/// which says nothing of the promise. It is tried again while nothing else runs.
-pub(crate) fn is_only_undecided(scenarios: &[(String, String)]) -> bool {
-    let is_undecided = |(outcome, words): &(String, String)| outcome == "broken" && words.contains("TILT mode");
-    let is_fine = |(outcome, _): &(String, String)| outcome == "passed" || outcome == "unsupported";
-    scenarios.iter().any(is_undecided) && scenarios.iter().all(|scenario| is_undecided(scenario) || is_fine(scenario))
-}
 
 /// Asserts that every guarantee of every document holds on the target.
 pub(crate) fn hold_on(target: &str) {
     // More Redis at once keep both processors of a small machine busy, and Sentinels waiting.
-    let (mut code, report) = run(&["verify", "mcp", "agentsmith", "aikernel", "--target", target, "--jobs", "12"]);
+    let (code, report) = run(&["verify", "mcp", "agentsmith", "aikernel", "--target", target, "--jobs", "12"]);
     assert_eq!(report["run"]["target"], target);
-    let mut outcomes = report::outcomes(&report);
-    let undecided: Vec<String> = outcomes.iter().filter(|(_, all)| is_only_undecided(all)).map(|(id, _)| id.clone()).collect();
-    if !undecided.is_empty() {
-        let chosen = undecided.iter().flat_map(|guarantee| ["--guarantee", guarantee]);
-        let (code_of_these, report) =
-            run(&["verify", "aikernel", "--target", target, "--jobs", "1"].into_iter().chain(chosen).collect::<Vec<_>>());
-        // Any other code than that of broken scenarios stands.
-        code = if code == Some(3) { code_of_these } else { code };
-        outcomes.extend(report::outcomes(&report));
-    }
+    let outcomes = report::outcomes(&report);
     for (guarantee, scenarios) in &outcomes {
         for (outcome, words) in scenarios {
             // A machine without memory limits or other users says so; nothing else may stand between a promise and its proof.

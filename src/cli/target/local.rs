@@ -24,7 +24,7 @@ use tokio::sync::mpsc::UnboundedSender;
 /// How soon a silent node is NotReady, and how long pods bear it: settings of a cluster, not of manifests, so they are short here.
 /// A manifest's own tolerations hold.
 const MONITOR_GRACE: Duration = Duration::from_secs(4);
-const TOLERATION: Duration = Duration::from_secs(5);
+const TOLERATION: Duration = Duration::from_secs(2);
 /// Enough for five Redis that must not share a node; a node costs nothing until a pod runs there.
 const NODES: usize = 5;
 

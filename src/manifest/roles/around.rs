@@ -35,9 +35,30 @@ pub(super) fn services_of_both(set: &ManifestSet, workload: &Workload<'_>, port:
 
 /// The ports of Services through which a pod port can be reached, on which TLS is spoken or not.
 pub(super) fn services(set: &ManifestSet, workload: &Workload<'_>, port: u16, tls: bool) -> Vec<ServicePort> {
+    services_by_labels(set, workload, workload.labels(), port, tls)
+}
+
+impl super::Server {
+    /// The Services that select one pod of its StatefulSet by name, each with that pod.
+    pub(crate) fn pod_services(&self, set: &ManifestSet) -> Vec<(String, ServicePort)> {
+        const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+        let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return Vec::new() };
+        let named = set.of_kind("Service").filter_map(|service| service.json["spec"]["selector"][POD_NAME].as_str());
+        let (mut found, (port, tls)) = (Vec::new(), self.entrance());
+        for pod in named.filter(|pod| pod.rsplit_once('-').is_some_and(|(name, _)| name == self.id.workload.name)) {
+            let mut labels = workload.labels().clone();
+            labels.insert(POD_NAME.into(), pod.into());
+            let services = services_by_labels(set, &workload, &labels, port, tls.is_some()).into_iter();
+            found.extend(services.filter(|service| !self.services.contains(service)).map(|service| (pod.to_owned(), service)));
+        }
+        found
+    }
+}
+
+fn services_by_labels(set: &ManifestSet, workload: &Workload<'_>, labels: &Map<String, Value>, port: u16, tls: bool) -> Vec<ServicePort> {
     let mut found = Vec::new();
     for service in set.of_kind("Service").filter(|service| service.namespace() == workload.object.namespace()) {
-        if !service.at("/spec/selector").is_some_and(|wanted| selector::selects(wanted, workload.labels())) {
+        if !service.at("/spec/selector").is_some_and(|wanted| selector::selects(wanted, labels)) {
             continue;
         }
         let headless = service.str_at("/spec/clusterIP") == Some("None");

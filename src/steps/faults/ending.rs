@@ -1,8 +1,9 @@
 //! Redis ended: its pod deleted, its container killed, everything stopped and started; and how it comes back.
 
+use crate::survival::Event;
 use crate::{
     fault::{self, Deletion},
-    steps::{Failure, Step, World, survival::promise::End},
+    steps::{Failure, Step, World},
     target::Kill,
     wait::{Look, Until},
 };
@@ -14,8 +15,8 @@ impl World {
         self.redis_is_about_to_end().await?;
         let pod = self.stage.redis_pod().await?;
         let (end, words) = match how {
-            Deletion::InOrder => (End::PodDeleted, "is deleted"),
-            Deletion::ByForce => (End::PodDeletedByForce, "is deleted by force"),
+            Deletion::InOrder => (Event::PodDeleted, "is deleted"),
+            Deletion::ByForce => (Event::PodForceDeleted, "is deleted by force"),
         };
         self.a_fault_begins(&format!("{} {words}", fault::key_of(&pod).name));
         self.fault.end = Some(end);
@@ -28,16 +29,18 @@ impl World {
         self.redis_is_about_to_end().await?;
         let container = self.stage.redis_container().await?;
         let (end, words) = match how {
-            Kill::Term => (End::ContainerTerminated, "is terminated"),
-            Kill::Kill => (End::ContainerKilled, "is killed"),
+            Kill::Term => (Event::ContainerTerminated, "is terminated"),
+            Kill::Kill => (Event::ContainerKilled, "is killed"),
         };
         self.a_fault_begins(&format!("{} {words}", container.pod));
         self.fault.end = Some(end);
-        if how == Kill::Term {
-            return self.end_as_the_kubelet_does(&container).await;
+        let (target, grace) = (self.stage.target().await?, self.stage.grace()?);
+        if how == Kill::Kill {
+            fault::kill_container(target.as_ref(), &container, how).await?;
+        } else if fault::terminate_container(target.as_ref(), &container, grace).await? {
+            self.fault.outlived_its_grace = true;
+            self.stage.note(format!("SIGTERM did not end it in the {} s of its grace period: it was killed", grace.as_secs()));
         }
-        let target = self.stage.target().await?;
-        fault::kill_container(target.as_ref(), &container, how).await?;
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ mod quorum;
 mod rollout;
 mod tilt;
 
+use crate::survival;
 use self::{failover::Failover, freezing::Useless, links::CutOff, rollout::Rollout};
 use crate::{
     fault::FaultError,
@@ -21,7 +22,7 @@ use crate::{
         Failure, Step, World,
         manifests::claims::Growth,
         stage::live::restarts,
-        survival::promise::{End, Means},
+       
     },
     target::{ContainerRef, Link, Loss},
     traffic::Endpoint,
@@ -40,13 +41,11 @@ pub(super) struct FaultLog {
     /// When the last fault began.
     pub(super) began: Option<Instant>,
     /// How Redis was ended.
-    pub(super) end: Option<End>,
+    pub(super) end: Option<survival::Event>,
     /// SIGTERM did not end it in its grace period, so that it was killed.
     pub(super) outlived_its_grace: bool,
     /// Which instance was ended: it counts as ready no more, whatever its status still says.
-    ended: Option<Instance>,
-    /// By what means data is kept, as Redis said before anything was broken.
-    pub(super) means: Option<Means>,
+    pub(super) ended: Option<Instance>,
     /// The node that is gone, or takes no pods.
     node: Option<String>,
     /// Nodes that take no pods, for a time.
@@ -81,12 +80,6 @@ impl FaultLog {
         self.ended.clone()
     }
 
-    /// What the manifests promise for the end that was brought about.
-    pub(in crate::steps) fn promise(&self) -> Step<Option<String>> {
-        let means = self.means.as_ref().ok_or_else(|| Failure::broken("no earlier step asked by what means data is kept"))?;
-        let end = self.end.ok_or_else(|| Failure::broken("nothing was ended by an earlier step"))?;
-        Ok(means.promise(end))
-    }
 
     /// What was broken and mended, and how long recovery may take.
     pub(super) fn told(&self) -> (&[Event], Option<&Limit>) {
@@ -103,7 +96,7 @@ pub(super) struct Instance {
 
 impl Instance {
     /// The run that the pod's status shows now.
-    fn of(pod: &Value, container: &str) -> Self {
+    pub(super) fn of(pod: &Value, container: &str) -> Self {
         Self { uid: pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned(), restarts: restarts(pod, container) }
     }
 
@@ -133,6 +126,15 @@ impl World {
         let (pod, redis) = (self.stage.redis_pod().await?, self.stage.redis()?);
         self.fault.ended = Some(Instance::of(&pod, &redis.container));
         Ok(())
+    }
+
+    /// Records a fault that the survival engine injected `ago`.
+    pub(super) fn a_fault_began(&mut self, what: &str, ago: Duration) {
+        self.a_fault_begins(what);
+        self.fault.began = Instant::now().checked_sub(ago);
+        if let Some(event) = self.fault.events.last_mut() {
+            event.at = event.at.saturating_sub(ago);
+        }
     }
 
     pub(super) fn a_fault_begins(&mut self, what: &str) {

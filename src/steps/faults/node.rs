@@ -1,5 +1,7 @@
 //! A node lost and given back, and one drained that takes pods again.
 
+use crate::fault::{DRAIN, NODE_MONITOR};
+use crate::survival::Event;
 use crate::{
     fault,
     fault::key_of,
@@ -7,7 +9,7 @@ use crate::{
     steps::{
         Failure, Step, World,
         stage::live::{is_ending, last_event_of},
-        survival::promise::End,
+       
     },
     target::{Capability, Target},
     wait::{Look, Until},
@@ -16,18 +18,11 @@ use cucumber::{then, when};
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 
-/// The controller manager's grace for a silent node is 50 s by default, and its round 5 s.
-const NODE_MONITOR: Duration = Duration::from_secs(60);
-/// As long as a drain asks again for a pod that a budget keeps: another pod of it becomes ready meanwhile, or none ever does.
-const DRAIN: Duration = Duration::from_secs(60);
-
 impl World {
     /// A fault of the node that runs Redis begins, which ends its pod in this way: the target, the pod, and the node.
-    async fn a_fault_of_its_node_begins(&mut self, what: &str, end: End) -> Step<(Arc<dyn Target>, Value, String)> {
+    async fn a_fault_of_its_node_begins(&mut self, what: &str, end: Event) -> Step<(Arc<dyn Target>, Value, String)> {
         let target = self.stage.target().await?;
-        target.capability(Capability::NodeFaults).await?;
-        // Else there is nowhere to go, and the only node of a cluster runs its API server too.
-        target.capability(Capability::Nodes(2)).await?;
+        fault::can_break_nodes(target.as_ref()).await?;
         self.redis_is_about_to_end().await?;
         let pod = self.stage.redis_pod().await?;
         let node = pod["spec"]["nodeName"].as_str().ok_or_else(|| Failure::broken("the pod of Redis is on no node"))?.to_owned();
@@ -39,7 +34,7 @@ impl World {
 
     /// The node that runs Redis is lost, and the cluster has seen that its pod is.
     pub(super) async fn lose_its_node(&mut self) -> Step {
-        let (target, pod, node) = self.a_fault_of_its_node_begins("is lost", End::NodeLost).await?;
+        let (target, pod, node) = self.a_fault_of_its_node_begins("is lost", Event::NodeLost).await?;
         fault::lose_node(target.as_ref(), &node, NODE_MONITOR).await?;
         let (key, uid) = (key_of(&pod), pod["metadata"]["uid"].clone());
         Until::within(NODE_MONITOR)
@@ -64,7 +59,7 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
     let lost = world.fault.node.clone().ok_or_else(|| Failure::broken("no node was lost by an earlier step"))?;
-    let limit = world.stage.redis_pods().await?.first().map_or(NODE_MONITOR, |pod| eviction_limit(pod, world.stage.patience()));
+    let limit = world.stage.redis_pods().await?.first().map_or(NODE_MONITOR, |pod| fault::toleration(pod) + NODE_MONITOR + world.stage.patience());
     let told = Until::within(limit)
         .on(target.changes())
         .met::<_, Failure, _>(format!("a pod of {} that waits for a volume on {lost}", redis.workload), || async {
@@ -109,7 +104,7 @@ async fn the_lost_node_comes_back(world: &mut World) -> Step {
 /// Evicts the node's pods and lets no new ones start there, as `kubectl drain` does.
 #[when("the node that runs Redis is drained")]
 async fn the_node_is_drained(world: &mut World) -> Step {
-    let (target, pod, node) = world.a_fault_of_its_node_begins("is drained", End::PodDeleted).await?;
+    let (target, pod, node) = world.a_fault_of_its_node_begins("is drained", Event::PodDeleted).await?;
     fault::drain_node(target.as_ref(), &node, DRAIN).await?;
     match target.get(&key_of(&pod)).await? {
         Some(now) if now["metadata"]["uid"] == pod["metadata"]["uid"] => {
@@ -129,14 +124,3 @@ async fn the_drained_node_takes_pods_again(world: &mut World) -> Step {
     Ok(())
 }
 
-/// How long the cluster takes to see that a node is gone, and then to evict its pods: the pod's own toleration and the slowest usual monitor.
-fn eviction_limit(pod: &Value, patience: Duration) -> Duration {
-    let tolerated = pod["spec"]["tolerations"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable")
-        .find_map(|toleration| toleration["tolerationSeconds"].as_u64())
-        .unwrap_or(300);
-    Duration::from_secs(tolerated) + NODE_MONITOR + patience
-}

@@ -32,11 +32,7 @@ async fn redis_is_rolled_out_anew(world: &mut World) -> Step {
     let address = world.stage.endpoint(0).await?;
     let of = |pod: &Value| redis.in_pod(&address, pod);
     world.a_fault_begins(&format!("{} is rolled out anew", redis.workload.name));
-    let stamp =
-        json!({ "spec": { "template": { "metadata": { "annotations": { "redis-conformance/restarted": before["metadata"]["uid"] } } } } });
-    target.patch(&redis.workload, &stamp).await?;
-    if world.stage.redis_object()?.at("/spec/updateStrategy/type").is_some_and(|kind| kind == "OnDelete") {
-        // Whoever chose this strategy deletes the old pod by hand.
+    if crate::fault::restart_workload(target.as_ref(), &redis.workload).await? {
         target.delete(&key_of(&before), None).await?;
     }
     let uid = before["metadata"]["uid"].clone();

@@ -39,27 +39,48 @@ impl Stage {
         let mut all = self.namespaces_in_no_file(objects).await?;
         all.extend(self.classes_in_no_file(objects).await?);
         match self.set() {
-            Ok(_) if !self.case.is_generic() && !self.names_an_application() => {
+            Ok(_) if !self.names_an_application() => {
                 all.extend(with_servers_asleep(&self.databases()?, objects));
             }
             _ => all.extend_from_slice(objects),
         }
         let crashing = self.exporters_to_leave_out();
-        let mut all = exporters::without(all, &crashing);
-        let mut applied = loop {
+        let all = exporters::without(all, &crashing);
+        let mut applied = target.apply(&all).await?;
+        self.remark_on(&applied, &all);
+        for WithoutProgram { owner, container, .. } in &crashing {
+            self.case.subject.remark(format!(
+                "{owner}, container {container}, does not start and was left out to test the rest; on a cluster it keeps its pod from being ready"
+            ));
+        }
+        applied.without_program.extend(crashing);
+        Ok(applied)
+    }
+
+    /// Applies objects as `kubectl` does, which goes on when one is refused. Only the refusal of `required` is a failure.
+    pub(in crate::steps) async fn apply_what_is_accepted(&mut self, objects: &[Object], required: &ObjectKey) -> Step {
+        self.needs_real_configuration()?;
+        let (target, mut all) = (self.target().await?, self.namespaces_in_no_file(objects).await?);
+        all.extend_from_slice(objects);
+        let applied = loop {
             match target.apply(&all).await {
-                // As kubectl, which goes on with the others; without the workload there is nothing to be tried.
-                Err(TargetError::Refused { key, place, reason }) if self.case.is_generic() && key != self.redis()?.workload => {
-                    let before = all.len();
+                Err(TargetError::Refused { key, place, reason }) if key != *required && all.iter().any(|object| object.key() == key) => {
                     all.retain(|object| object.key() != key);
-                    if all.len() == before {
-                        return Err(TargetError::Refused { key, place, reason }.into());
-                    }
                     self.case.subject.remark(format!("{key} ({place}) was left out, because the API server refuses it: {reason}"));
+                }
+                Err(TargetError::Refused { key, place, reason }) => {
+                    return Err(Failure::from(TargetError::Refused { key, place: place.clone(), reason }).standing_at([place]));
                 }
                 applied => break applied?,
             }
         };
+        self.remark_on(&applied, &all);
+        self.applied = Some(applied);
+        Ok(())
+    }
+
+    /// Reports what the target accepted and does not run.
+    fn remark_on(&self, applied: &Applied, all: &[Object]) {
         for remark in self.condensed(&applied.remarks) {
             self.case.subject.remark(remark);
         }
@@ -82,13 +103,6 @@ impl Stage {
             });
             self.case.subject.remark(format!("{owner}, container {container}, is not started: {reason}"));
         }
-        for WithoutProgram { owner, container, .. } in &crashing {
-            self.case.subject.remark(format!(
-                "{owner}, container {container}, does not start and was left out to test the rest; on a cluster it keeps its pod from being ready"
-            ));
-        }
-        applied.without_program.extend(crashing);
-        Ok(applied)
     }
 
     /// Whether a step names a workload or sends to a Service. That application may need any other, so all start with Redis.
@@ -124,8 +138,7 @@ impl Stage {
         let mut made = Vec::new();
         let absent = self.absent_class.clone();
         let is_wanted = |class: &&str| absent.as_deref() != Some(*class) && !has_volume_of(objects, class);
-        // A generic feature says instead what stands in the way of a set.
-        let named: BTreeSet<&str> = if self.case.is_generic() { BTreeSet::new() } else { classes(objects).filter(is_wanted).collect() };
+        let named: BTreeSet<&str> = classes(objects).filter(is_wanted).collect();
         for name in named {
             if self.has(objects, "StorageClass", name).await? {
                 continue;

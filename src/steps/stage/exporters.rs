@@ -31,7 +31,7 @@ impl Stage {
 
     /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another attempt would leave out one that ran here.
     pub(in crate::steps) async fn find_crashing_exporters(&mut self) -> Step<bool> {
-        if self.case.is_generic() || self.case.mutant.is_some() || self.applied.is_none() {
+        if self.is_complete || self.case.mutant.is_some() || self.applied.is_none() {
             return Ok(false);
         }
         let (set, roles, target) = (self.set()?, self.roles()?, self.target().await?);

@@ -96,14 +96,9 @@ impl Stage {
         }))
     }
 
-    /// What is told of a Redis that does not start.
-    pub(in crate::steps) async fn does_not_start(&mut self, object: &Object, pod: &str, obstacle: &Obstacle, seen: &str) -> Failure {
-        self.evidence().timeline("does-not-start", json!({ "pod": pod, "seen": seen }));
-        self.not_started(object, pod, obstacle).await
-    }
 
     /// What is told of a program whose pod is of this object.
-    pub(super) async fn not_started(&mut self, object: &Object, pod: &str, obstacle: &Obstacle) -> Failure {
+    pub(in crate::steps) async fn not_started(&mut self, object: &Object, pod: &str, obstacle: &Obstacle) -> Failure {
         let workload = object.key();
         let (what, config) = match self.program(&workload, obstacle.ending.as_deref()) {
             Some(_) if obstacle.ending.as_ref().is_some_and(|name| self.is_sidecar(object, name)) => {
@@ -118,7 +113,7 @@ impl Stage {
             let place = quoted(&obstacle.words).and_then(|name| place_of_text(object, name)).unwrap_or_else(|| object.place.clone());
             let text = format!("{}, at {place}", cause.text);
             // What such a set needs from outside was made for it: what is missing all the same is a mistake.
-            let failure = if obstacle.missing && !self.case.is_generic() {
+            let failure = if obstacle.missing && !self.is_complete {
                 Failure::skipped(format!("{text}; add what is missing to the manifests"))
             } else {
                 Failure::violated(text)

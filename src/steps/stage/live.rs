@@ -5,6 +5,7 @@ use crate::{
     manifest::{ObjectKey, Workload},
     target::ContainerRef,
 };
+pub(in crate::steps) use crate::target::is_of;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -13,22 +14,6 @@ pub(in crate::steps) fn is_ending(pod: &Value) -> bool {
     !pod["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// Whether the live pod was made for the workload, by its owner: a neighbour may have the same labels, or a name that begins alike. A pod
-/// that names no owner is known by its name.
-pub(in crate::steps) fn is_of(pod: &Value, workload: &ObjectKey) -> bool {
-    let hashed = |name: &str| name.strip_prefix(&format!("{}-", workload.name)).is_some_and(|rest| !rest.is_empty() && !rest.contains('-'));
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    if pod["metadata"]["namespace"] != workload.namespace.as_str() {
-        return false;
-    }
-    let Some(owner) = pod["metadata"]["ownerReferences"].as_array().and_then(|owners| owners.first()) else { return name == workload.name };
-    let (kind, owner) = (owner["kind"].as_str().unwrap_or_default(), owner["name"].as_str().unwrap_or_default());
-    match workload.kind.as_str() {
-        "Deployment" => kind == "ReplicaSet" && hashed(owner),
-        "CronJob" => kind == "Job" && hashed(owner),
-        of => kind == of && owner == workload.name,
-    }
-}
 
 /// What is seen of the pods, in one sentence each.
 pub(in crate::steps) fn describe(pods: &[Value], events: &[Value], workload: &ObjectKey) -> String {

@@ -22,7 +22,7 @@ impl Stage {
     pub(in crate::steps) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let written = self.mutate(set)?;
-        let set = if self.case.is_generic() { self.completed(&written).await? } else { self.with_stand_ins(&written).await? };
+        let set = self.with_stand_ins(&written).await?;
         if name == "." {
             self.summarise_unrelated(&written)?;
         }
@@ -65,12 +65,7 @@ impl Stage {
         }
         let subject = Arc::clone(&self.case.subject);
         if name == "." {
-            if !self.case.is_generic() {
-                return subject.manifests().await.map_err(|error| Failure::from(error.as_ref()));
-            }
-            let (set, left_alone) = subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-            left_alone.into_iter().for_each(|remark| subject.remark(remark));
-            return Ok(set);
+            return subject.manifests().await.map_err(|error| Failure::from(error.as_ref()));
         }
         match subject.variant(name).await {
             Variant::Overlay(path, set) => {
@@ -87,14 +82,16 @@ impl Stage {
         }
     }
 
-    /// The set with stand-ins for what lives outside of its files.
-    async fn completed(&mut self, set: &ManifestSet) -> Step<Arc<ManifestSet>> {
-        let target = self.target().await?;
+    /// Takes only what Redis needs of the manifests, with stand-ins for what is in no file.
+    pub(in crate::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
+        let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let (set, target) = (self.mutate(set)?, self.target().await?);
         let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
-        let completed = complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
-        completed.remarks.into_iter().for_each(|remark| self.case.subject.remark(remark));
-        Ok(Arc::new(completed.set))
+        let completed = complete(&set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
+        left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));
+        self.is_complete = true;
+        self.record_set(Arc::new(completed.set))
     }
 
     fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {

@@ -140,7 +140,7 @@ impl Stage {
     /// The remarks of a target, with one line in place of those about unrelated objects that were applied for a user's own features.
     pub(super) fn condensed(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
-        let Some(set) = self.set.as_ref().filter(|_| !self.case.is_generic() && !self.case.is_built_in()) else { return remarks };
+        let Some(set) = self.set.as_ref().filter(|_| !self.is_complete && !self.case.is_built_in()) else { return remarks };
         let workloads: Vec<ObjectKey> = set.workloads().map(|workload| workload.object.key()).collect();
         let mut unrelated = set.unrelated(&Roles::of(set), &workloads);
         unrelated.retain(|key| {

@@ -96,6 +96,25 @@ impl Checked {
             let severity = if is_ours && before.view.masters().next().is_some() { Severity::Untested } else { Severity::Error };
             self.symptoms.push(Symptom { kind: SymptomKind::Unhealthy(problem.clone()), severity, text: problem.text.clone() });
         }
+        // A sidecar that crashes keeps its pod out of every Service.
+        for member in before.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && before.problems.is_empty()) {
+            if let Some(crash) = observation.crashes.iter().find(|crash| crash.pod == member.pod) {
+                self.report(SymptomKind::Unhealthy(Problem::of(ProblemKind::Crash, member, crash.text.clone())), true, crash.text.clone());
+            }
+        }
+        for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
+            let text = format!("container {container} of {workload} was not tested: the image {image} is not available");
+            self.symptoms.push(Symptom { kind: SymptomKind::LeftOut { part }, severity: Severity::Untested, text });
+        }
+        if observation.formed_cluster {
+            let severity = match &observation.failed_job {
+                None => Severity::Warning,
+                // The stand-in for the Job's image may lack a tool.
+                Some((_, log)) if log.lines.is_empty() || log.lines.iter().any(|line| line.ends_with("not found")) => Severity::Untested,
+                Some(_) => Severity::Error,
+            };
+            self.symptoms.push(Symptom { kind: SymptomKind::ClusterNotFormed, severity, text: "no cluster node had slots".into() });
+        }
         for (sample, service) in observation.services.iter().enumerate().filter(|(_, service)| service.read_only > 0) {
             let text = format!("{} of {} connections to Service {} get READONLY", service.read_only, service.connections, service.service);
             self.report(SymptomKind::ReadOnlyService { sample }, service.application.is_some(), text);
@@ -140,6 +159,11 @@ impl Checked {
         let was_hit = |pod: &String| observation.faults.iter().any(|fault| fault.pods.contains(pod));
         let own = || observation.before.view.redis().map(|(member, _)| member).filter(|member| member.workload == observation.workload);
         for (index, shard) in observation.shards.iter().enumerate() {
+            if observation.topology == Topology::Independent && !was_hit(&shard.pod) && shard.read_back.as_ref().is_some_and(|read| read.lost == 0) {
+                // It ran on another node, so the event says nothing about it.
+                self.acknowledged -= shard.acknowledged;
+                continue;
+            }
             let fate = match &shard.read_back {
                 None => Fate::NeverStarts,
                 Some(read) if read.lost > 0 => {

@@ -19,6 +19,8 @@ use tokio::task::JoinHandle;
 
 /// Writes per second. An outage is measured to 20 ms.
 const RATE: f64 = 50.0;
+/// Part of every key that these clients write.
+pub(super) const KEYS: &str = "in-flight-";
 
 /// A client without a stable address to connect to is replaced when pods get new ones.
 #[derive(Default)]
@@ -78,6 +80,13 @@ impl Run {
         Err(Error::Undecided(format!("clients cannot write before the event: {}", self.view())))
     }
 
+    /// Stops the clients and returns the writes to each shard.
+    pub(crate) async fn stop_clients(&self) -> Result<Vec<Ledger>> {
+        self.route.take();
+        let writers: Vec<Writer> = self.shards.borrow_mut().iter_mut().map(|shard| std::mem::take(&mut shard.writer)).collect();
+        futures::future::try_join_all(writers.into_iter().map(Writer::stop)).await
+    }
+
     /// Gives each client the address that its route has in this view.
     pub(super) async fn point_clients(&self, view: &View) -> Result {
         self.masters(view);
@@ -93,7 +102,7 @@ impl Run {
                 (self.address(shard, view)?.filter(|endpoint| Some(endpoint) != current), shard.prefix.clone())
             };
             if let Some(endpoint) = endpoint {
-                let keys = format!("{prefix}client-{}:{{}}", self.writers.replace(self.writers.get() + 1));
+                let keys = format!("{prefix}{KEYS}{}:{{}}", self.writers.replace(self.writers.get() + 1));
                 let workload = Workload { places: vec![Place::new(0, keys)], writers: 1, limits: LIMITS, ..Workload::default() };
                 let writing = self.deployment.client.write(&endpoint, workload.per_second(RATE)).await?;
                 self.shards.borrow_mut()[index].writer.replace(Some((endpoint, writing)));

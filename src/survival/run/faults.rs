@@ -53,7 +53,6 @@ impl Run {
     pub(in crate::survival) async fn begin_node_fault(&self, verb: &str) -> Result<String> {
         fault::can_break_nodes(self.target()).await?;
         let node = self.victims().into_iter().next().ok_or_else(|| Error::Undecided(format!("no pod answers: {}", self.view())))?.node;
-        self.keep_shards_on(&node);
         let members: Vec<Member> = self.view().members.into_iter().filter(|member| member.node == node).collect();
         self.begin_fault(&members, verb);
         self.update_fault(|fault| fault.what = format!("the node of {} {verb}", fault.pods.join(" and ")));

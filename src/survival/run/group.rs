@@ -120,6 +120,17 @@ impl Run {
         Ok(())
     }
 
+    /// The Sentinels, replicas and proxies whose image is not available, each with workload, container and image.
+    pub(super) fn left_out(&self) -> Vec<(String, String, String)> {
+        let peers = peers(&self.plan.roles, &self.plan.redis).into_iter().filter(|(server, is_sentinel)| *is_sentinel || self.replicates(server));
+        let parts = peers.map(|(server, _)| server.id.clone()).chain(self.proxies().into_iter().map(|proxy| proxy.id));
+        parts.filter_map(|id| Some((id.workload.to_string(), id.name.clone(), self.plan.missing_image(&id)?.to_owned()))).collect()
+    }
+
+    fn replicates(&self, server: &roles::Server) -> bool {
+        self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
+    }
+
     /// Leaves out the peers that turned out to belong to another Redis.
     pub(super) fn drop_unrelated(&mut self) -> Result {
         let (view, all) = (self.view(), self.deployment.servers.clone());
@@ -137,7 +148,7 @@ impl Run {
         // A Sentinel or replica that names no Redis of the set is broken. It counts for the Redis that it can be meant for.
         let pods = view.members.iter().filter(|member| own.iter().any(|server| server.runs(member))).count();
         let is_only_master = !rest.iter().any(|server| has_master(server));
-        let follows = |server: &Server| server.is_sentinel || self.plan.roles.redis.iter().any(|redis| redis.server.id == server.role.id && redis.replicates);
+        let follows = |server: &Server| server.is_sentinel || self.replicates(&server.role);
         if pods > 1 || is_only_master {
             own.extend(rest.into_iter().filter(|server| follows(server) && is_orphan(server) && !has_master(server)));
         }

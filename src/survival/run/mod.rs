@@ -96,7 +96,9 @@ impl Run {
         let before = run.settle(&mut progress, 0, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
+        let left_out = run.left_out();
         let observation = run.observation.get_mut();
+        observation.left_out = left_out;
         (observation.topology, observation.before) = (before.view.topology(), before);
         Ok(run)
     }
@@ -124,6 +126,9 @@ impl Run {
         let pod = before.view.members.first().map(|member| &member.uid);
         match (event.spec().needs, before.problems.first()) {
             (Needs::Any, _) => None,
+            _ if peers(&self.plan.roles, &self.plan.redis).iter().any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) => {
+                Some("the Sentinels' image is not available".into())
+            }
             (_, Some(_)) => Some("the deployment is not healthy to begin with".into()),
             _ if *topology != Topology::Sentinel && before.view.members.iter().all(|member| Some(&member.uid) == pod) => {
                 Some(format!("{workload} is a single Redis"))

@@ -7,7 +7,7 @@ use crate::{
         observation::{ReadBack, Shard},
         persistence::Persistence,
         replies,
-        view::{Member, Topology, View},
+        view::{Member, View},
     },
     traffic::{Comparison, Kind, Ledger, Limits, Place, Workload, slot_of},
     wait::Poll,
@@ -69,7 +69,7 @@ impl Run {
         let (client, endpoint) = (&self.deployment.client, self.deployment.endpoint(master)?);
         let mut config: BTreeMap<String, String> = replies::pairs(replies::items(&client.command(&endpoint, &["CONFIG", "GET", "*"]).await?));
         for (_, value) in config.iter_mut().filter(|(name, value)| (name.ends_with("pass") || name.ends_with("auth")) && !value.is_empty()) {
-            self.plan.redactor.secret(value.as_str());
+            self.plan.redactor.secret(value.as_bytes());
             *value = "set".into();
         }
         let setting = |name: &str| config.get(name).cloned().or_else(|| self.declared(master, name)).unwrap_or_default();
@@ -113,15 +113,6 @@ impl Run {
         shards.iter_mut().map(master_of).collect()
     }
 
-    /// Stops testing the independent masters that a fault of this node does not touch.
-    pub(super) fn keep_shards_on(&self, node: &str) {
-        let (mut shards, mut observation) = (self.shards.borrow_mut(), self.observation.borrow_mut());
-        if observation.topology == Topology::Independent {
-            let mut is_there = shards.iter().map(|shard| shard.master.node == node);
-            observation.shards.retain(|_| is_there.next() == Some(true));
-            shards.retain(|shard| shard.master.node == node);
-        }
-    }
 
     /// Writes strings and streams to each master, and waits until its replicas and its append-only file have them.
     pub(crate) async fn write(&self) -> Result<Ledger> {
@@ -159,14 +150,28 @@ impl Run {
         Ok(all)
     }
 
+    /// Waits for recovery and compares a scenario's ledger with the masters. Writes that this run did not make count for the first shard.
+    pub(crate) async fn compare(&self, ledger: &Ledger) -> Result<Comparison> {
+        self.recover(0).await?;
+        let mut parts = vec![Ledger::default(); self.shards.borrow().len()];
+        for write in ledger.writes.iter().filter(|write| !write.key.contains(super::clients::KEYS)) {
+            let is_its = |shard: &LiveShard| shard.before.workloads.iter().any(|workload| workload.seed == write.seed);
+            parts[self.shards.borrow().iter().position(is_its).unwrap_or(0)].writes.push(write.clone());
+        }
+        let mut all = Comparison::default();
+        for (index, part) in parts.iter().enumerate().filter(|(_, part)| !part.writes.is_empty()) {
+            let endpoint = self.deployment.endpoint(&self.shards.borrow()[index].master)?;
+            all.add(&self.deployment.client.compare(part, &endpoint).await?);
+        }
+        Ok(all)
+    }
+
     /// Stops the clients and compares their writes with what each master has.
     pub(super) async fn read_back(&self) -> Result<(Ledger, Comparison)> {
         let (client, mut all, mut lost) = (&self.deployment.client, Ledger::default(), Comparison::default());
-        self.route.take();
-        for (index, master) in self.masters(&self.view()).into_iter().enumerate() {
-            let writer = std::mem::take(&mut self.shards.borrow_mut()[index].writer);
+        let ledgers = self.stop_clients().await?;
+        for (index, (master, during)) in self.masters(&self.view()).into_iter().zip(ledgers).enumerate() {
             let before = self.shards.borrow()[index].before.clone();
-            let during = writer.stop().await?;
             let is_readable = |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
             let mut missed = Vec::new();
             if let Some(master) = master.filter(is_readable) {
@@ -174,10 +179,10 @@ impl Run {
                 let earlier = client.compare(&before, &endpoint).await?;
                 if during.acknowledged() > 0 {
                     let in_flight = client.compare(&during, &endpoint).await?;
-                    lost.add_losses(&in_flight);
+                    lost.add(&in_flight);
                     missed = in_flight.missed_unix_ns;
                 }
-                lost.add_losses(&earlier);
+                lost.add(&earlier);
                 let files = self.files(index, &master).await;
                 let shard = &mut self.observation.borrow_mut().shards[index];
                 shard.read_back = Some(ReadBack { pod: master.pod, lost: earlier.lost + earlier.changed, summary: earlier.to_string() });

@@ -1,0 +1,91 @@
+//! Applies what a Redis needs and hands the deployment to the engine.
+
+use crate::{
+    manifest::Roles,
+    steps::{
+        Failure, Step, World,
+        stage::obstacles::{no_program, replicas_place, without_redis},
+    },
+    survival::run::{Plan, Run, peers, unmet_need},
+};
+use std::rc::Rc;
+
+/// Each event deploys the pods again, so a larger workload would fill the machine.
+const MAX_PODS: u64 = 30;
+
+impl World {
+    pub(super) async fn deploy_needed(&mut self) -> Step {
+        let set = self.stage.take_needed().await?;
+        let (written, _) = self.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let roles = self.stage.roles()?;
+        if roles.redis.is_empty() {
+            return Err(Failure::skipped(without_redis(&written)));
+        }
+        let redis = self.stage.redis()?;
+        let server = &redis.role.server;
+        // An empty stand-in for a config file would decide what Redis keeps.
+        let as_written = Roles::of(&written);
+        for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
+            let same = as_written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&peer.id.workload, &peer.id.name));
+            if let Some((file, place)) = same.flat_map(|known| &known.config.missing).find(|file| !peer.config.missing.contains(file)) {
+                return Err(Failure::skipped(format!("{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE")));
+            }
+        }
+        if server.replicas == Some(0) {
+            return Err(Failure::skipped(format!("{} asks for no pod ({})", redis.workload, replicas_place(&set, &redis))));
+        }
+        self.trial.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
+        if self.trial.impossible.is_some() {
+            return Ok(());
+        }
+        let mut objects = set.relevant_to(&redis.workload.namespace).objects;
+        for object in &mut objects {
+            let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) else { continue };
+            let (key, place) = (object.key(), object.place_of("/spec/replicas"));
+            if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
+                let reason = format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
+                return Err(Failure::skipped(reason).standing_at([place]));
+            }
+            self.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
+            object.json["spec"]["replicas"] = 1.into();
+        }
+        self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
+        if let Some((without, place)) = self.stage.without_program(&redis)? {
+            return Err(no_program(&without, &place));
+        }
+        self.engine().await.map(drop)
+    }
+
+    /// The engine's run for the applied manifests, started at the first call. Fails if no master accepts writes.
+    pub(super) async fn engine(&mut self) -> Step<Rc<Run>> {
+        if let Some(run) = &self.trial.run {
+            return Ok(Rc::clone(run));
+        }
+        let plan = self.plan()?;
+        let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
+        let (missing_tool, target, client) = (self.stage.missing_tool(workloads).await?, self.stage.target().await?, self.client().await?);
+        let run = tokio::select! {
+            run = Box::pin(Run::start(plan, target, client)) => Rc::new(run?),
+            missing = missing_tool => return Err(missing?),
+        };
+        self.explain_crashes(&run).await?;
+        if !run.is_writable() {
+            self.judge(&run).await?;
+            return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
+        }
+        Ok(Rc::clone(self.trial.run.insert(run)))
+    }
+
+    pub(in crate::steps) fn plan(&self) -> Step<Plan> {
+        Ok(Plan {
+            set: self.stage.set()?,
+            roles: self.stage.roles()?,
+            redis: self.stage.redis()?.role,
+            // A runbook applies its objects itself.
+            applied: self.stage.applied().cloned().unwrap_or_default(),
+            config: self.stage.case.subject.config.clone(),
+            redactor: self.stage.evidence().redactor().clone(),
+            start_timeout: self.stage.patience(),
+        })
+    }
+}

@@ -1,0 +1,134 @@
+//! Passes an observation to the checker and the rules, and turns their answer into the scenario's result.
+
+use crate::{
+    rules::{self, Facts},
+    steps::{Failure, Step, World},
+    survival::{Event, Fate, Severity, check::check, deployment::obstacle, observation::Crash, run::Run},
+    verdict::{
+        Outcome, ScenarioResult,
+        survival::{Cause, Details, Survival},
+    },
+};
+use std::collections::BTreeMap;
+
+impl World {
+    /// Adds to the observation why containers do not start. Fails if the reason is a stand-in and not the manifests.
+    pub(super) async fn explain_crashes(&mut self, run: &Run) -> Step {
+        for member in run.view().members {
+            let (pod, server) = (run.deployment.pod(&member), run.deployment.server(&member)?);
+            let sidecar = member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
+            let obstacle = [&member.container].into_iter().chain(sidecar).find_map(|name| obstacle(&pod.json, name));
+            let Some((obstacle, object)) = obstacle.zip(run.plan.set.get(&server.role.id.workload)) else { continue };
+            let failure = self.stage.not_started(object, &member.pod, &obstacle).await;
+            let Some(cause) = failure.cause().filter(|_| failure.is_violation()) else {
+                if member.answers() {
+                    continue;
+                }
+                return Err(failure);
+            };
+            let log = if cause.last_words.is_empty() { String::new() } else { format!("; its log: {}", cause.last_words.join(" / ")) };
+            let (text, place) = (format!("{}{log}", cause.text), failure.places().first().cloned());
+            run.observation.borrow_mut().crashes.push(Crash { pod: member.pod, container: member.container, text, place });
+        }
+        Ok(())
+    }
+
+    /// Completes the observation and judges it. Fails with the worst findings.
+    pub(super) async fn judge(&mut self, run: &Run) -> Step {
+        let (ledger, compared) = Box::pin(run.finish()).await?;
+        self.data.record(ledger, self.stage.evidence());
+        self.data.was_compared(&compared);
+        self.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
+        if run.observation.borrow().after.is_some() {
+            self.explain_crashes(run).await?;
+        }
+        let (observation, plan) = (run.observation.borrow(), &run.plan);
+        self.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
+        let checked = check(&observation);
+        if let Some(reason) = checked.undecided {
+            return Err(Failure::broken(reason));
+        }
+        if checked.recovered == Some(true) {
+            self.redis_is_back();
+        }
+        let facts = Facts { set: &plan.set, roles: &plan.roles, redis: &plan.redis };
+        let rules::Diagnosis { findings, causes } = rules::diagnose(&facts, &observation, &checked.symptoms);
+        let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
+        let decisive = || findings.iter().filter(|finding| finding.severity == worst);
+        let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
+        let message = decisive().map(|finding| finding.text.as_str()).chain(seen).collect::<Vec<_>>().join("\n");
+        let places = decisive().filter_map(|finding| finding.place.clone());
+        let verdict = match worst {
+            Severity::Error => Err(Failure::violated(message).standing_at(places)),
+            Severity::Untested => Err(Failure::skipped(message).standing_at(places)),
+            Severity::Warning => Ok(()),
+        };
+        let Some(event) = self.stage.case.event() else {
+            decisive().filter(|_| verdict.is_ok()).for_each(|finding| self.stage.note(&finding.text));
+            checked.down_ms.into_iter().for_each(|ms| self.stage.note(format!("clients could not write for {ms} ms")));
+            return verdict;
+        };
+        self.trial.result = Some(Survival {
+            reason: (checked.fate == Fate::NotTried).then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
+            acknowledged: checked.acknowledged,
+            lost: checked.lost,
+            down_ms: checked.down_ms,
+            causes,
+            pods: checked.pods,
+            details: Details {
+                in_flight: checked.in_flight,
+                failovers: checked.failovers,
+                recovered: checked.recovered,
+                clients: Some(observation.route.clone()).filter(|route| !route.is_empty()),
+                stalled: observation.stall.clone(),
+                findings,
+                ..Details::default()
+            },
+            ..self.empty_result(event, checked.fate)
+        });
+        verdict
+    }
+
+    /// The scenario's row in the table of events; `None` if it is about something else.
+    #[must_use]
+    pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {
+        let mut survival = self.empty_result(self.stage.case.event()?, Fate::NotTried);
+        match &result.outcome {
+            _ if self.trial.result.is_some() => return self.trial.result.take(),
+            Outcome::Failed { message, .. } => {
+                let place = result.manifests.first().cloned();
+                survival.details.findings.push(rules::failed_start(survival.redis.clone(), message.clone(), place.clone()));
+                (survival.fate, survival.causes) = (Fate::NeverStarts, vec![Cause { text: message.clone(), place }]);
+            }
+            Outcome::Unsupported { capability, reason } => survival.reason = Some(format!("{capability}: {reason}")),
+            Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => survival.reason = Some(reason.clone()),
+            Outcome::Passed => survival.reason = self.trial.impossible.take().or_else(|| Some("nothing happened".into())),
+        }
+        Some(survival)
+    }
+
+    fn empty_result(&self, event: Event, fate: Fate) -> Survival {
+        // Without a Redis, the reason says what the manifests hold instead.
+        let redis = self.stage.redis().ok();
+        let compose = redis.as_ref().filter(|redis| redis.of_compose).and_then(|redis| match event {
+            Event::ContainerTerminated if redis.data_in_container => Some("restart"),
+            Event::PodDeleted if redis.data_in_container => Some("down, up or up --force-recreate"),
+            _ => event.in_compose(),
+        });
+        let (redis, container) = redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
+        Survival {
+            redis,
+            container,
+            event,
+            compose: compose.map(Into::into),
+            fate,
+            reason: None,
+            acknowledged: 0,
+            lost: 0,
+            down_ms: None,
+            causes: Vec::new(),
+            pods: BTreeMap::new(),
+            details: Details::default(),
+        }
+    }
+}
