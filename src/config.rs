@@ -1,5 +1,6 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how registries are reached; unknown keys are errors.
 
+pub mod login;
 pub mod mcp;
 
 use crate::image::{ImageError, Registries};
@@ -21,6 +22,9 @@ const MOST: u64 = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    /// Logins that the manifests do not hold.
+    #[serde(default)]
+    pub clients: Vec<login::ClientConfig>,
     /// Image as the manifests name it → program on this machine that stands for it.
     #[serde(default)]
     pub images: BTreeMap<String, PathBuf>,
@@ -106,7 +110,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
+        "{place}: {problem}; a config file has `clients:` (a list of logins), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
     )]
     Invalid {
         /// File, line and column.
@@ -165,6 +169,9 @@ impl Config {
             if program.components().count() > 1 {
                 *program = existing(folder, program, path, format!("images.{image}"))?;
             }
+        }
+        for client in &mut config.clients {
+            client.resolve(folder, path)?;
         }
         for authority in &mut config.registries.authorities {
             *authority = existing(folder, authority, path, "registries.authorities".into())?;

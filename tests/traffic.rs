@@ -2,6 +2,8 @@
 
 #[path = "traffic/machine.rs"]
 mod machine;
+#[path = "traffic/routes.rs"]
+mod routes;
 #[path = "traffic/tls.rs"]
 mod tls;
 

@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod deployment;
 pub(crate) mod events;
+pub(crate) mod login;
 pub(crate) mod observation;
 pub(crate) mod persistence;
 pub(crate) mod result;

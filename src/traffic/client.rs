@@ -164,7 +164,7 @@ impl Client {
 
     /// The endpoint under the name that it has for this client.
     pub(super) fn seen(&self, endpoint: &Endpoint) -> Address {
-        endpoint.address(|host| self.host(host))
+        endpoint.address(&|host| self.host(host))
     }
 
     fn url(&self, url: &str) -> String {
@@ -190,12 +190,25 @@ impl Client {
     /// # Errors
     /// As [`Self::command`].
     pub async fn command_within(&self, endpoint: &Endpoint, args: &[&str], limits: Limits) -> Result<Reply, TrafficError> {
-        let doing = format!("{} at {endpoint}", args.first().copied().unwrap_or_default());
-        let op = Op::Command { address: self.seen(endpoint), args: args.iter().map(|&arg| arg.into()).collect(), limits };
-        let records = self.link.ask(doing, op).await?;
-        match records.only(limits.exchange() + GRACE).await? {
-            What::Reply(reply) => Ok(reply),
-            other => Err(unexpected("a command", &other)),
+        self.commands(endpoint, &[args], limits).await?.pop().ok_or_else(|| unexpected("a command", &What::Done))
+    }
+
+    /// Several commands pipelined on one connection, with one reply each. A failed connection gives the same failure for each.
+    ///
+    /// # Errors
+    /// As [`Self::command`].
+    pub async fn commands(&self, endpoint: &Endpoint, commands: &[&[&str]], limits: Limits) -> Result<Vec<Reply>, TrafficError> {
+        let names: Vec<&str> = commands.iter().filter_map(|args| args.first().copied()).collect();
+        let encoded = commands.iter().map(|args| args.iter().map(|&arg| arg.into()).collect()).collect();
+        let op = Op::Commands { address: self.seen(endpoint), commands: encoded, limits };
+        let mut records = self.link.ask(format!("{} at {endpoint}", names.join(", ")), op).await?;
+        let mut replies = Vec::new();
+        loop {
+            match records.within(limits.exchange() + GRACE).await? {
+                What::Reply(reply) => replies.push(reply),
+                What::Done if replies.len() == commands.len() => return Ok(replies),
+                other => return Err(records.unexpected(&other)),
+            }
         }
     }
 

@@ -1,9 +1,9 @@
 //! Where a Redis is and as whom one speaks to it; the password is never printed.
 
-use super::agent::wire::{self, Address, Tls};
+use super::agent::wire::{Address, Route, Tls, TlsSettings, Verify};
 use redis::{ConnectionAddr, IntoConnectionInfo};
 use serde::{Serialize, Serializer};
-use std::{fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt, str::FromStr};
 
 /// Something that no output of ours shows.
 #[derive(Clone, PartialEq, Eq)]
@@ -58,6 +58,39 @@ pub struct Endpoint {
     pub tls: Option<Tls>,
     /// Who tells at each connection which Redis is the master; host and port are then not used.
     pub sentinels: Option<Sentinels>,
+    /// The whole login of the Sentinels; it replaces the password and TLS in [`Self::sentinels`].
+    #[serde(skip)]
+    pub sentinel_login: Option<Box<Endpoint>>,
+    /// Makes this a cluster client; host and port are then not used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterRoute>,
+    /// What is checked of the server's certificate.
+    #[serde(skip)]
+    pub verify: Verify,
+    /// What the client presents over TLS.
+    #[serde(skip)]
+    pub client_certificate: Option<ClientCertificate>,
+    /// `rename-command`: command → its name on this server; empty if it is disabled.
+    #[serde(skip)]
+    pub renamed: BTreeMap<String, Secret>,
+}
+
+/// A TLS client certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientCertificate {
+    /// The certificate chain, as PEM.
+    pub chain: Secret,
+    /// The private key, as PEM.
+    pub key: Secret,
+}
+
+/// The way to the master of one slot of a Redis Cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ClusterRoute {
+    /// Host and port of the nodes to ask.
+    pub seeds: Vec<(String, u16)>,
+    /// A key of the slot that the user may read.
+    pub key: String,
 }
 
 /// Sentinels, any of which may be asked who is master.
@@ -76,7 +109,20 @@ pub struct Sentinels {
 impl Default for Endpoint {
     /// `redis:6379`, database 0, no password.
     fn default() -> Self {
-        Self { host: "redis".into(), port: 6379, username: None, password: None, db: 0, tls: None, sentinels: None }
+        Self {
+            host: "redis".into(),
+            port: 6379,
+            username: None,
+            password: None,
+            db: 0,
+            tls: None,
+            sentinels: None,
+            sentinel_login: None,
+            cluster: None,
+            verify: Verify::Full,
+            client_certificate: None,
+            renamed: BTreeMap::new(),
+        }
     }
 }
 
@@ -94,10 +140,24 @@ impl Endpoint {
         self
     }
 
-    /// The same credentials and database for this one server, whatever Sentinels say.
+    /// The same credentials and database for this one server, whatever Sentinels or a cluster say.
     #[must_use]
     pub fn at(&self, host: impl Into<String>, port: u16) -> Self {
-        Self { host: host.into(), port, sentinels: None, ..self.clone() }
+        Self { host: host.into(), port, sentinels: None, sentinel_login: None, cluster: None, ..self.clone() }
+    }
+
+    /// The same login at the master that these Sentinels name at each connection. A host may be a Service.
+    #[must_use]
+    pub fn via_sentinels(&self, master: &str, sentinel_login: &Self, at: Vec<(String, u16)>) -> Self {
+        let login = sentinel_login.at("", 0).database(0);
+        let sentinels = Sentinels { master: master.to_owned(), at, password: None, tls: None };
+        Self { sentinels: Some(sentinels), sentinel_login: Some(Box::new(login)), cluster: None, ..self.clone() }
+    }
+
+    /// The same login at the cluster node that owns the slot of `key` at each connection. The user must be allowed to read `key`.
+    #[must_use]
+    pub fn via_cluster(&self, seeds: Vec<(String, u16)>, key: &str) -> Self {
+        Self { cluster: Some(ClusterRoute { seeds, key: key.to_owned() }), ..self.at(&self.host, self.port).database(0) }
     }
 
     /// The same, whose certificate has this name and not that of the host: a pod that is reached by its address.
@@ -110,29 +170,37 @@ impl Endpoint {
     }
 
     /// As the agent needs it, each host by the name that `named` gives it.
-    pub(super) fn address(&self, named: impl Fn(&str) -> String) -> Address {
+    pub(super) fn address(&self, named: &dyn Fn(&str) -> String) -> Address {
+        let all_named = |hosts: &[(String, u16)]| hosts.iter().map(|(host, port)| (named(host), *port)).collect();
+        let cluster = self.cluster.as_ref().map(|cluster| Route::Cluster { seeds: all_named(&cluster.seeds), key: cluster.key.clone() });
+        let sentinels = self.sentinels.as_ref().map(|sentinels| {
+            let simple = Self { password: sentinels.password.clone(), tls: sentinels.tls.clone(), ..Self::default() };
+            let login = Box::new(self.sentinel_login.as_deref().unwrap_or(&simple).address(named));
+            Route::Sentinels { master: sentinels.master.clone(), at: all_named(&sentinels.at), login }
+        });
         Address {
             host: named(&self.host),
             port: self.port,
             db: self.db,
             username: self.username.clone(),
             password: self.password.as_ref().map(|password| password.expose().to_owned()),
-            tls: self.tls.clone().map(|tls| Tls { name: tls.name.as_deref().map(&named), ..tls }),
-            sentinels: self.sentinels.as_ref().map(|sentinels| wire::Sentinels {
-                master: sentinels.master.clone(),
-                at: sentinels.at.iter().map(|(host, port)| (named(host), *port)).collect(),
-                password: sentinels.password.as_ref().map(|password| password.expose().to_owned()),
-                tls: sentinels.tls.clone(),
+            tls: self.tls.clone().map(|tls| TlsSettings {
+                trust: Tls { name: tls.name.as_deref().map(named), ..tls },
+                verify: self.verify,
+                identity: self.client_certificate.clone().map(|certificate| (certificate.chain.0, certificate.key.0)),
             }),
+            renamed: self.renamed.iter().map(|(command, name)| (command.to_ascii_uppercase(), name.0.clone())).collect(),
+            route: sentinels.or(cluster),
         }
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.sentinels {
-            Some(sentinels) => write!(f, "the master {} in database {}", sentinels.master, self.db),
-            None => write!(f, "{}:{}/{}", self.host, self.port, self.db),
+        match (&self.sentinels, &self.cluster) {
+            (Some(sentinels), _) => write!(f, "the master {} in database {}", sentinels.master, self.db),
+            (None, Some(cluster)) => write!(f, "the master of slot {}", super::slot_of(&cluster.key)),
+            (None, None) => write!(f, "{}:{}/{}", self.host, self.port, self.db),
         }
     }
 }
@@ -158,8 +226,7 @@ impl FromStr for Endpoint {
             username: redis.username().map(ToOwned::to_owned),
             password: redis.password().map(Secret::from),
             db: u32::try_from(redis.db()).map_err(|_| not("the database is no number in range"))?,
-            tls: None,
-            sentinels: None,
+            ..Self::default()
         })
     }
 }
@@ -193,8 +260,11 @@ mod tests {
 
     #[test]
     fn a_password_is_printed_nowhere() {
-        let endpoint = Endpoint { password: Some("s3cret".into()), ..Endpoint::default() };
+        let client_certificate = Some(ClientCertificate { chain: "s3cret".into(), key: "s3cret".into() });
+        let renamed = [("CONFIG".into(), "s3cret".into())].into();
+        let login = Endpoint { password: Some("s3cret".into()), client_certificate, renamed, ..Endpoint::default() };
+        let endpoint = login.via_sentinels("mymaster", &login, Vec::new());
         let json = serde_json::to_string(&endpoint).expect("JSON");
-        assert!(!format!("{endpoint:?} {endpoint} {:?} {json}", endpoint.address(str::to_owned)).contains("s3cret"));
+        assert!(!format!("{endpoint:?} {endpoint} {:?} {json}", endpoint.address(&str::to_owned)).contains("s3cret"));
     }
 }

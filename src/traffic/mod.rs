@@ -14,6 +14,7 @@ mod link;
 mod mcp;
 mod observation;
 mod outage;
+mod slot;
 mod streams;
 mod strings;
 mod workload;
@@ -21,15 +22,16 @@ mod writing;
 
 pub use agent::{
     NOBODYS,
-    wire::{Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing, Tally, Tls, Value, WriteKind},
+    wire::{Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing, Tally, Tls, Value, Verify, WriteKind},
 };
 pub use client::{Client, Holding, HttpAnswer, HttpRequest};
 pub use comparison::{Comparison, Difference, Loss};
-pub use endpoint::{Endpoint, NotAnEndpoint, Secret, Sentinels};
+pub use endpoint::{ClientCertificate, ClusterRoute, Endpoint, NotAnEndpoint, Secret, Sentinels};
 pub use error::TrafficError;
 pub use ledger::{Ledger, Planned, Write, json_lines};
 pub use mcp::{Called, Listed, McpEndpoint, Tool};
 pub use observation::{Observable, Observation, Observing, Published, Span, TwoWritable};
 pub use outage::Outage;
+pub use slot::slot_of;
 pub use workload::{Kind, Workload};
 pub use writing::{Progress, Writing};

@@ -83,6 +83,12 @@ impl Writing {
         lock(&self.ledger).clone()
     }
 
+    /// The latest write that has its fate.
+    #[must_use]
+    pub fn last(&self) -> Option<Write> {
+        lock(&self.ledger).writes.last().cloned()
+    }
+
     /// Waits until so many writes in all have been acknowledged.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use nix::{
 };
 use redis_conformance::{
     target::Attached,
-    traffic::{Client, Endpoint, Tls},
+    traffic::{Client, Endpoint, Tls, Verify},
     wait::{Look, TimedOut, Until},
 };
 use std::{
@@ -30,11 +30,22 @@ pub(crate) struct Redis {
 /// A certificate that vouches for itself, with its key.
 pub(crate) struct Certificate {
     pub(crate) pem: String,
-    key: String,
+    pub(crate) key: String,
 }
 
 impl Certificate {
     pub(crate) const NAME: &str = "redis.test";
+
+    /// An X.509 v1 certificate, as `openssl x509 -req` makes it before OpenSSL 3.2, or one with `CA:TRUE`.
+    pub(crate) fn by_openssl(is_ca: bool) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let signing = if is_ca { "-x509" } else { "-out csr && openssl x509 -req -in csr -signkey key" };
+        let script = format!("openssl req -newkey rsa:2048 -nodes -keyout key -subj /CN=redis {signing} -out pem");
+        let output = std::process::Command::new("sh").args(["-c", &script]).current_dir(folder.path()).output().expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+        let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("written");
+        Self { pem: read("pem"), key: read("key") }
+    }
 
     pub(crate) fn new() -> Self {
         let certified = rcgen::generate_simple_self_signed([Self::NAME.to_owned()]).expect("a certificate");
@@ -51,7 +62,7 @@ impl Redis {
         Self::start_by(args, Some(Certificate::new())).await
     }
 
-    async fn start_by(args: &[&str], certificate: Option<Certificate>) -> Self {
+    pub(crate) async fn start_by(args: &[&str], certificate: Option<Certificate>) -> Self {
         let args = args.iter().map(ToString::to_string).collect();
         let folder = tempfile::tempdir().expect("a folder");
         if let Some(Certificate { pem, key }) = &certificate {
@@ -80,7 +91,13 @@ impl Redis {
         let files =
             ["--tls-cert-file", "tls.crt", "--tls-key-file", "tls.key", "--tls-ca-cert-file", "tls.crt", "--tls-auth-clients", "no"];
         let listens: &[&str] = if self.certificate.is_some() { &["--port", "0", "--tls-port", &port] } else { &["--port", &port] };
+        // A Sentinel needs a file for its state.
+        let state = self.args.iter().any(|arg| arg == "--sentinel").then(|| self.folder.path().join("sentinel.conf"));
+        if let Some(state) = &state {
+            std::fs::write(state, "").expect("written");
+        }
         let child = Command::new("redis-server")
+            .args(state)
             .args(always)
             .args(listens)
             .args(files.iter().filter(|_| self.certificate.is_some()))
@@ -90,7 +107,7 @@ impl Redis {
             .kill_on_drop(true)
             .spawn()
             .expect("redis-server is installed");
-        let (client, endpoint) = (agent().await, self.endpoint());
+        let (client, endpoint) = (agent().await, Endpoint { verify: Verify::Ca, ..self.endpoint() });
         let child = std::cell::RefCell::new(child);
         let answers = Until::within(Duration::from_secs(20))
             .met::<_, TimedOut, _>("Redis to answer", || async {

@@ -5,7 +5,7 @@ use super::{
     machine::{Certificate, Redis, agent},
     reasons, written_over_sigkill,
 };
-use redis_conformance::traffic::{Answer, Endpoint, Fate, Kind, Limits, Tls};
+use redis_conformance::traffic::{Answer, ClientCertificate, Endpoint, Fate, Kind, Limits, Tls, Verify};
 use rstest::rstest;
 
 #[tokio::test]
@@ -17,6 +17,20 @@ async fn the_fates_of_writes_over_tls_are_exact_over_sigkill_too() {
 
 fn trusting(certificate: &Certificate, name: &str) -> Option<Tls> {
     Some(Tls { authority: certificate.pem.clone(), name: Some(name.into()) })
+}
+
+#[rstest]
+#[tokio::test]
+async fn certificates_by_openssl_work_on_both_sides(#[values(true, false)] is_ca: bool, #[values("TLSv1.2", "TLSv1.3")] version: &str) {
+    let own = Certificate::by_openssl(is_ca);
+    let client_certificate = Some(ClientCertificate { chain: own.pem.clone().into(), key: own.key.clone().into() });
+    let (redis, client) = (Redis::start_by(&["--tls-protocols", version], Some(own)).await, agent().await);
+    let endpoint = Endpoint { verify: Verify::Ca, client_certificate, ..redis.endpoint() };
+    client.command(&endpoint, &["CONFIG", "SET", "tls-auth-clients", "yes"]).await.expect("asks");
+    let reply = client.command(&endpoint, &["PING"]).await.expect("asks");
+    assert!(reply.is_pong(), "{reply}");
+    let other_ca = Endpoint { tls: trusting(&Certificate::new(), Certificate::NAME), ..endpoint };
+    assert!(!client.command(&other_ca, &["PING"]).await.expect("asks").is_pong());
 }
 
 #[rstest]

@@ -24,6 +24,7 @@ use tokio::runtime::Builder;
 pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
     let config = arguments.config()?;
     let mut errand = Errand { reads: reads(&config, arguments.config.as_deref(), what), ..Errand::default() };
+    errand.variables.extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
     // There, nothing is a terminal.
     if arguments.color == ColorWhen::Auto
         && Style::of(&io::stdout(), arguments.color).color
@@ -81,6 +82,7 @@ fn reads(config: &Config, file: Option<&Path>, what: &What) -> Vec<PathBuf> {
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
     all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());
+    all.extend(config.clients.iter().flat_map(config::login::ClientConfig::files).cloned());
     if home::is_checkout(Path::new("")) {
         all.extend(["features", "k8s"].map(PathBuf::from));
     }

@@ -104,6 +104,13 @@ impl Config {
         later.next().map(|(_, unknown)| unknown.clone())
     }
 
+    /// The settings of one config or ACL file, without what it includes.
+    pub(crate) fn of_text(text: &str) -> Self {
+        let mut config = Self::default();
+        config.read(text, &Place::of_file(""), false, 0, &|_| None);
+        config
+    }
+
     /// Notes that what follows may set anything.
     pub(super) fn doubt(&mut self, why: String, place: Place) {
         self.lines += 1;

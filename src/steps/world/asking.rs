@@ -13,6 +13,7 @@ use crate::{
             workload::Redis,
         },
     },
+    survival::login::listening_port,
     target::{ContainerRef, Target, hopeless},
     traffic::{Answer, Client, Endpoint, Limits, Secret},
     wait::{Look, Until},
@@ -159,35 +160,5 @@ fn monitor(sentinel: &Sentinel, master: &Value) -> Option<Monitor> {
 /// Where the server of a container listens, by the title of its process; `None` where none runs.
 async fn listening(pod: &Value, container: &ContainerRef, is_sentinel: bool, target: &dyn Target) -> Step<Option<Endpoint>> {
     let Some(host) = pod["status"]["podIP"].as_str() else { return Ok(None) };
-    let titles = ["sh", "-c", "for p in /proc/[0-9]*/cmdline; do tr '\\0' ' ' < $p; echo; done 2>/dev/null"];
-    // A container that does not run yet cannot be asked.
-    let Ok(output) = target.exec(container, &titles, b"").await else { return Ok(None) };
-    let titles = String::from_utf8_lossy(&output.stdout);
-    Ok(titles.lines().find_map(|title| port_in(title, is_sentinel)).map(|port| Endpoint::new(host, port)))
-}
-
-/// The port in `redis-server *:6379 [cluster]`.
-fn port_in(title: &str, is_sentinel: bool) -> Option<u16> {
-    let (program, rest) = title.split_once(' ')?;
-    if !program.ends_with("-server") && !program.ends_with("-sentinel") || rest.contains("[sentinel]") != is_sentinel {
-        return None;
-    }
-    rest.split_whitespace().next()?.rsplit_once(':')?.1.parse().ok().filter(|port| *port != 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[rstest::rstest]
-    #[case("redis-server *:6379 ", false, Some(6379))]
-    #[case("/usr/bin/redis-server 0.0.0.0:7000 [cluster]", false, Some(7000))]
-    #[case("redis-server *:26379 [sentinel]", true, Some(26379))]
-    #[case("redis-server *:26379 [sentinel]", false, None)]
-    #[case("redis-server *:0", false, None)]
-    #[case("redis-server /etc/redis.conf", false, None)]
-    #[case("sh -c exec redis-server", false, None)]
-    fn a_server_tells_its_port_in_its_title(#[case] title: &str, #[case] is_sentinel: bool, #[case] port: Option<u16>) {
-        assert_eq!(port_in(title, is_sentinel), port);
-    }
+    Ok(listening_port(target, container, is_sentinel).await.map(|port| Endpoint::new(host, port)))
 }

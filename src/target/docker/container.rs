@@ -120,11 +120,11 @@ impl Container {
     }
 
     /// Runs this program there, passes on what it writes and the signals that come here, and gives its exit code.
-    pub(super) async fn command(&self, arguments: &[OsString], signals: &mut Signals) -> Result<u8, DockerError> {
+    pub(super) async fn command(&self, arguments: &[OsString], variables: &[String], signals: &mut Signals) -> Result<u8, DockerError> {
         let words = ["/bin/sh", "-c", COMMAND, "sh", "redis-conformance"].map(String::from);
         let arguments = arguments.iter().map(|argument| argument.to_string_lossy().into_owned());
         let (id, attached) =
-            attach(&self.docker, self.container.id(), words.into_iter().chain(arguments).collect(), self.environment()).await?;
+            attach(&self.docker, self.container.id(), words.into_iter().chain(arguments).collect(), self.environment(variables)).await?;
         let StartExecResults::Attached { mut output, input: _input } = attached else {
             return Err(DockerError::Lost("it does not say what it does".into()));
         };
@@ -146,14 +146,18 @@ impl Container {
     }
 
     /// What of this process's environment the command needs: settings of ours, and how to reach registries.
-    fn environment(&self) -> Vec<String> {
+    fn environment(&self, variables: &[String]) -> Vec<String> {
         let goes = |name: &str| {
             let name = name.to_ascii_uppercase();
             name.starts_with("REDIS_CONFORMANCE_") || ["NO_COLOR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].contains(&name.as_str())
         };
         let texts = env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let inside = (INSIDE.to_owned(), self.container.id().chars().take(12).collect());
-        texts.filter(|(name, _)| goes(name)).chain([inside]).map(|(name, value)| format!("{name}={value}")).collect()
+        texts
+            .filter(|(name, _)| goes(name) || variables.contains(name))
+            .chain([inside])
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect()
     }
 
     /// The exit code of a command whose output has ended.

@@ -23,6 +23,8 @@ const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 pub struct Errand {
     /// The arguments of this program.
     pub arguments: Vec<OsString>,
+    /// Names of further environment variables that the command reads.
+    pub variables: Vec<String>,
     /// What comes by standard input.
     pub input: Vec<u8>,
     /// Images that the command may need, by their names. Those that Docker has go along.
@@ -57,7 +59,7 @@ pub fn run(errand: &Errand) -> Result<Option<ExitCode>, DockerError> {
             container = prepared => container?,
             _ = signals.next() => return Ok(None),
         };
-        let ended = container.command(&errand.arguments, &mut signals).await;
+        let ended = container.command(&errand.arguments, &errand.variables, &mut signals).await;
         let mut fetched = Ok(());
         if ended.is_ok() {
             for path in &errand.writes {

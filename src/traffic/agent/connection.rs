@@ -3,22 +3,27 @@
 use super::{
     discovery, resp,
     stream::Stream,
-    wire::{Address, Limits, Tls, Value},
+    wire::{Address, Limits, Route, Value},
 };
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use tokio::{
     net::{TcpStream, lookup_host},
     time::{Instant, timeout_at},
 };
 
 /// Said where the pod's resolver finds no address for a name, or has no time for it.
-const UNRESOLVED: &str = "its name is not found";
+pub(super) const UNRESOLVED: &str = "its name is not found";
 /// Said where a connection is neither taken nor refused in time.
 const UNANSWERED: &str = "no connection within";
 
 /// Whether no server was met at all: a busy machine does that to a healthy one, too.
 pub(in crate::traffic) fn met_nobody(reason: &str) -> bool {
     [UNRESOLVED, UNANSWERED].iter().any(|said| reason.contains(said))
+}
+
+/// Whether the reply says that the command is disabled, forbidden to this user, or unknown to a proxy.
+pub(super) fn is_unavailable(reply: &Value) -> bool {
+    matches!(reply, Value::Error(text) if ["NOPERM", "unknown command", "unsupported command"].iter().any(|words| text.contains(words)))
 }
 
 /// Why there is no connection, or why an exchange gave no reply. The connection must not be used again: what did not leave may still wait
@@ -44,6 +49,7 @@ pub(super) struct Connection {
     stream: Stream,
     received: Vec<u8>,
     answer: Duration,
+    renamed: BTreeMap<String, String>,
     /// The address that the name stood for.
     pub(super) peer: SocketAddr,
     /// The server's own id, new with each start; `None` where the user may not ask.
@@ -54,15 +60,20 @@ impl Connection {
     /// Looks the name up by the pod's resolver, connects, with TLS where the address asks for it, and shakes hands: AUTH, SELECT, INFO
     /// server. Where Sentinels are named they are asked first, and whoever they name must call itself master.
     pub(super) async fn open(address: &Address, limits: Limits) -> Result<Self, Lost> {
-        let Some(sentinels) = &address.sentinels else { return Self::to(address, limits).await };
-        let (host, port) = discovery::master(sentinels, limits).await?;
-        let tls = address.tls.clone().map(|tls| Tls { name: None, ..tls });
-        let mut connection = Self::to(&Address { host, port, tls, sentinels: None, ..address.clone() }, limits).await?;
-        discovery::is_master(&mut connection).await?;
-        Ok(connection)
+        match &address.route {
+            None => Self::to(address, limits).await,
+            Some(Route::Sentinels { master, at, login }) => {
+                let (host, port) = discovery::master(master, at, login, limits).await?;
+                let mut connection = Self::to(&discovery::announced(address, &host, port), limits).await?;
+                discovery::is_master(&mut connection).await?;
+                Ok(connection)
+            }
+            Some(Route::Cluster { seeds, key }) => discovery::owner(key, seeds, address, limits).await,
+        }
     }
 
-    async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
+    /// Connects to the address's own host and port.
+    pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
         // Until TLS stands no command can have been carried out, whatever keeps it from standing.
         let refused = |why: &dyn std::fmt::Display| Lost::NotSent(format!("cannot connect to {address:?}: {why}"));
         let deadline = Instant::now() + limits.connect();
@@ -80,7 +91,14 @@ impl Connection {
             // Redis takes the first words of TLS for a command whose end it waits for.
             Err(_) => return Err(late("no answer to a TLS handshake, as of somebody who does not speak TLS, within")),
         };
-        let mut connection = Self { stream, received: Vec::with_capacity(4096), answer: limits.answer(), peer, run_id: None };
+        let mut connection = Self {
+            stream,
+            received: Vec::with_capacity(4096),
+            answer: limits.answer(),
+            renamed: address.renamed.clone(),
+            peer,
+            run_id: None,
+        };
         connection.shake_hands(address).await?;
         Ok(connection)
     }
@@ -97,7 +115,9 @@ impl Connection {
         if address.db != 0 {
             commands.push(vec!["SELECT", &db]);
         }
-        commands.push(vec!["INFO", "server"]);
+        if !self.renamed.get("INFO").is_some_and(String::is_empty) {
+            commands.push(vec!["INFO", "server"]);
+        }
         let replies = self.all(&commands).await.map_err(|lost| match lost {
             Lost::Unknown(why) if !self.stream.is_refused() => Lost::Unknown(format!("{why} (handshake)")),
             Lost::NotSent(why) | Lost::Unknown(why) => Lost::NotSent(format!("{why} (handshake)")),
@@ -106,7 +126,7 @@ impl Connection {
             match (command[0], reply) {
                 ("INFO", Value::Bytes(info)) => self.run_id = run_id(&info.text()),
                 // A user without the right to ask may still write.
-                ("INFO", Value::Error(text)) if text.starts_with("NOPERM") => {}
+                ("INFO", reply) if is_unavailable(&reply) => {}
                 (_, Value::Error(text)) => return Err(Lost::NotSent(text)),
                 ("AUTH" | "SELECT", Value::Status(_)) => {}
                 (name, other) => return Err(Lost::Unknown(format!("{name} was answered by {}: this is not Redis", other.to_json()))),
@@ -120,10 +140,22 @@ impl Connection {
         !self.received.is_empty() || !self.stream.is_quiet()
     }
 
+    /// Encodes a command under the name that it has on this server. A disabled command keeps its name, so that Redis' error names it.
+    pub(super) fn encode<A: AsRef<[u8]>>(&self, args: &[A], into: &mut Vec<u8>) {
+        let command = args.first().filter(|_| !self.renamed.is_empty());
+        match command.and_then(|command| self.renamed.get(&String::from_utf8_lossy(command.as_ref()).to_ascii_uppercase())) {
+            Some(name) if !name.is_empty() => {
+                let args: Vec<&[u8]> = std::iter::once(name.as_bytes()).chain(args[1..].iter().map(AsRef::as_ref)).collect();
+                resp::encode(&args, into);
+            }
+            _ => resp::encode(args, into),
+        }
+    }
+
     /// One command, one reply.
     pub(super) async fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, Lost> {
         let mut packed = Vec::with_capacity(128);
-        resp::encode(args, &mut packed);
+        self.encode(args, &mut packed);
         let mut replies = self.exchange(&packed, 1).await?;
         replies.pop().ok_or_else(|| Lost::Unknown("no reply".into()))
     }
@@ -135,7 +167,7 @@ impl Connection {
         }
         let mut packed = Vec::new();
         for command in commands {
-            resp::encode(command, &mut packed);
+            self.encode(command, &mut packed);
         }
         self.exchange(&packed, commands.len()).await
     }

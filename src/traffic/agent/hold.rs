@@ -3,7 +3,6 @@
 use super::{
     connection::{Connection, Lost},
     output::{NobodyListens, Sink},
-    resp,
     wire::{Address, Limits, Value, What},
 };
 use tokio::sync::watch;
@@ -56,7 +55,7 @@ async fn ask(deaf: &mut Connection, watcher: &mut Connection, bytes: u64, held: 
     };
     // What is asked for comes back: no key that could be evicted, and no script, whose garbage would be memory of the server as well.
     let mut command = Vec::new();
-    resp::encode(&["ECHO", &"x".repeat(REPLY)], &mut command);
+    deaf.encode(&["ECHO", &"x".repeat(REPLY)], &mut command);
     let mut asked = 0;
     while *held < bytes && asked < bytes + MOST_BEYOND {
         deaf.send(&command).await?;

@@ -12,6 +12,7 @@ mod pipeline;
 mod read_back;
 mod resp;
 mod stream;
+mod tls;
 pub(crate) mod value;
 pub(crate) mod wire;
 mod writer;
@@ -127,7 +128,11 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
 
 async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), NobodyListens> {
     match op {
-        Op::Command { address, args, limits } => sink.say(What::Reply(command(&address, &args, limits).await)).await?,
+        Op::Commands { address, commands, limits } => {
+            for reply in replies(&address, &commands, limits).await {
+                sink.say(What::Reply(reply)).await?;
+            }
+        }
         Op::Pipeline(pipeline) => sink.say(What::Tally(pipeline::run(pipeline).await)).await?,
         Op::Write(plan) => writer::run(plan, sink, clock, stopped).await?,
         Op::Stop { .. } => {}
@@ -151,15 +156,28 @@ async fn ended(mut tasks: JoinSet<Result<(), NobodyListens>>, who: &str, sink: &
     result
 }
 
-/// One command on a connection of its own.
-async fn command(address: &Address, args: &[Bytes], limits: Limits) -> Reply {
-    let mut connection = match Connection::open(address, limits).await {
-        Ok(connection) => connection,
-        Err(lost) => return Reply { answer: answer_of(Err(lost)), run_id: None },
+/// Pipelines commands on a new connection. If it breaks, the replies that came before are kept.
+async fn replies(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> Vec<Reply> {
+    let (mut answers, mut run_id) = (Vec::new(), None);
+    let exchange = async {
+        let mut connection = Connection::open(address, limits).await?;
+        run_id = connection.run_id.take();
+        let mut packed = Vec::new();
+        for command in commands {
+            let args: Vec<&[u8]> = command.iter().map(|arg| arg.0.as_slice()).collect();
+            connection.encode(&args, &mut packed);
+        }
+        connection.send(&packed).await?;
+        let deadline = connection.deadline();
+        while answers.len() < commands.len() {
+            answers.push(answer_of(Ok(connection.reply(deadline).await?)));
+        }
+        Ok(())
     };
-    let args: Vec<&[u8]> = args.iter().map(|arg| arg.0.as_slice()).collect();
-    let answer = answer_of(connection.command(&args).await);
-    Reply { answer, run_id: connection.run_id }
+    if let Err(lost) = exchange.await {
+        answers.resize(commands.len(), answer_of(Err(lost)));
+    }
+    answers.into_iter().map(|answer| Reply { answer, run_id: run_id.clone() }).collect()
 }
 
 /// What became of a command, by what came back.

@@ -2,7 +2,7 @@
 
 use super::{
     connection::{Connection, Lost},
-    resp, value,
+    value,
     wire::{Pipeline, Tally, Value},
 };
 use std::sync::{
@@ -67,7 +67,7 @@ async fn batch(
     };
     let mut packed = Vec::new();
     for number in numbers.clone() {
-        resp::encode(&args(pipeline, number), &mut packed);
+        connection.encode(&args(pipeline, number), &mut packed);
     }
     connection.send(&packed).await.map_err(from(numbers.start))?;
     for number in numbers.clone() {

@@ -1,7 +1,7 @@
 //! Reads what is at given keys, streams with their groups and pending entries included; it judges nothing.
 
 use super::{
-    connection::Connection,
+    connection::{Connection, is_unavailable},
     output::{NobodyListens, Sink},
     wire::{Address, Content, EntryId, Found, Group, Limits, There, Value, Wanted, What},
 };
@@ -49,7 +49,11 @@ async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Re
     keys.extend(unlisted(&mut connection, &keys, &wanted.matching).await?);
     for keys in keys.chunks(BATCH) {
         let commands: Vec<Vec<&str>> = keys.iter().map(|key| vec!["TYPE", key]).collect();
-        let types = connection.all(&commands).await?;
+        let mut types = connection.all(&commands).await?;
+        // Without TYPE only strings can be read; GET fails for any other type.
+        for of_type in types.iter_mut().filter(|reply| is_unavailable(reply)) {
+            *of_type = Value::Status("string".into());
+        }
         let commands: Vec<Vec<&str>> = keys
             .iter()
             .zip(&types)
@@ -73,7 +77,7 @@ async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Re
     Ok(Ok(()))
 }
 
-/// Keys that fit one of the patterns and are not in `known`, in order.
+/// Keys that fit one of the patterns and are not in `known`, in order; none if SCAN is unavailable.
 async fn unlisted(connection: &mut Connection, known: &[String], patterns: &[String]) -> Result<BTreeSet<String>, String> {
     let known: BTreeSet<&str> = known.iter().map(String::as_str).collect();
     let mut found = BTreeSet::new();
@@ -82,6 +86,9 @@ async fn unlisted(connection: &mut Connection, known: &[String], patterns: &[Str
         loop {
             let command = ["SCAN", &cursor, "MATCH", pattern, "COUNT", "1000"];
             let reply = connection.command(&command).await?;
+            if is_unavailable(&reply) {
+                return Ok(found);
+            }
             let (Some(next), Some(keys)) = (part(&reply, 0).and_then(Value::text), part(&reply, 1).and_then(Value::array)) else {
                 return Err(unread(&command, &reply));
             };

@@ -1,6 +1,6 @@
 //! The bytes of one connection, with TLS or without, and whether any of them have left; it knows nothing of Redis.
 
-use super::wire::Tls;
+use super::{tls::client_config, wire::TlsSettings};
 use futures::FutureExt as _;
 use std::{
     io,
@@ -18,12 +18,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsConnector,
-    rustls::{
-        self, CertificateError, ClientConfig, RootCertStore,
-        client::Resumption,
-        crypto::ring,
-        pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-    },
+    rustls::{self, CertificateError, pki_types::ServerName},
 };
 
 /// A connection over which bytes go both ways.
@@ -39,16 +34,16 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Both for T {}
 impl Stream {
     /// Over a socket that is connected. With TLS it first makes sure whom it speaks to: `host`, unless another name is to be expected. The
     /// error says why not; nothing but TLS' own first words was sent then.
-    pub(super) async fn over(socket: TcpStream, tls: Option<&Tls>, host: &str) -> Result<Self, String> {
+    pub(super) async fn over(socket: TcpStream, tls: Option<&TlsSettings>, host: &str) -> Result<Self, String> {
         let left = Arc::new(AtomicU64::new(0));
         let socket = Counted { socket, left: Arc::clone(&left) };
         let both: Box<dyn Both> = match tls {
             None => Box::new(socket),
             Some(tls) => {
-                let name = tls.name.as_deref().unwrap_or(host);
+                let name = tls.trust.name.as_deref().unwrap_or(host);
                 let server =
                     ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is no name that a certificate could have"))?;
-                let connector = TlsConnector::from(Arc::new(trusting(&tls.authority)?));
+                let connector = TlsConnector::from(Arc::new(client_config(tls)?));
                 Box::new(connector.connect(server, socket).await.map_err(|error| refusal(&error, name))?)
             }
         };
@@ -89,23 +84,6 @@ impl Stream {
         // Through TLS, whose own messages are no words of the other side; and never put off in favour of other tasks.
         unconstrained(self.both.read(&mut [0])).now_or_never().is_none()
     }
-}
-
-/// Trusts whom this authority vouches for, and nobody else.
-fn trusting(authority: &str) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(authority.as_bytes()) {
-        let added = certificate.map_err(|error| error.to_string()).and_then(|one| roots.add(one).map_err(|error| error.to_string()));
-        added.map_err(|why| format!("the authority's certificate cannot be read: {why}"))?;
-    }
-    if roots.is_empty() {
-        return Err("no certificate of an authority is given".into());
-    }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider())).with_safe_default_protocol_versions();
-    let mut config = config.map_err(|error| error.to_string())?.with_root_certificates(roots).with_no_client_auth();
-    // Each connection is to be judged by the certificate that the server has now.
-    config.resumption = Resumption::disabled();
-    Ok(config)
 }
 
 fn cause(error: &io::Error) -> Option<&rustls::Error> {

@@ -7,11 +7,11 @@ mod write;
 
 pub use reply::{Answer, Bytes, Content, Value};
 use serde::{Deserialize, Serialize};
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The version of these messages; agent and driver must agree.
-pub(crate) const PROTOCOL: u32 = 3;
+pub(crate) const PROTOCOL: u32 = 4;
 
 /// One line to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -25,8 +25,8 @@ pub(crate) struct Request {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum Op {
-    /// One command on a connection of its own: `reply`, `done`.
-    Command { address: Address, args: Vec<Bytes>, limits: Limits },
+    /// Commands pipelined on a new connection: a `reply` for each, `done`.
+    Commands { address: Address, commands: Vec<Vec<Bytes>>, limits: Limits },
     /// The same command over a range of numbers: `tally`, `done`.
     Pipeline(Pipeline),
     /// Writes until stopped or counted out: `connected` and `written` as they happen, `done`.
@@ -100,27 +100,58 @@ pub(crate) struct Address {
     pub(crate) username: Option<String>,
     pub(crate) password: Option<String>,
     /// None is plain TCP.
-    pub(crate) tls: Option<Tls>,
-    /// Who is asked at each connection where the Redis is; host and port are then not used.
-    pub(crate) sentinels: Option<Sentinels>,
+    pub(crate) tls: Option<TlsSettings>,
+    /// Command in upper case → its name on this server; empty if it is disabled.
+    pub(crate) renamed: BTreeMap<String, String>,
+    /// How the server is found at each connection; host and port are then not used.
+    pub(crate) route: Option<Route>,
+}
+
+impl Address {
+    /// The same login at one server.
+    pub(crate) fn at(&self, host: &str, port: u16) -> Self {
+        Self { host: host.to_owned(), port, route: None, ..self.clone() }
+    }
 }
 
 impl fmt::Debug for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.sentinels {
-            Some(sentinels) => write!(f, "master {}/{}", sentinels.master, self.db),
+        match &self.route {
+            Some(Route::Sentinels { master, .. }) => write!(f, "master {master}/{}", self.db),
+            Some(Route::Cluster { key, .. }) => write!(f, "the cluster node of {key}"),
             None => write!(f, "{}:{}/{}", self.host, self.port, self.db),
         }
     }
 }
 
-/// The Sentinels of a master, with the password in clear.
+/// How a client finds its master.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Sentinels {
-    pub(crate) master: String,
-    pub(crate) at: Vec<(String, u16)>,
-    pub(crate) password: Option<String>,
-    pub(crate) tls: Option<Tls>,
+pub(crate) enum Route {
+    /// It asks Sentinels, which have their own login.
+    Sentinels { master: String, at: Vec<(String, u16)>, login: Box<Address> },
+    /// It follows redirects from a seed to the owner of the key.
+    Cluster { seeds: Vec<(String, u16)>, key: String },
+}
+
+/// Everything for a TLS handshake, with the private key in clear.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct TlsSettings {
+    pub(crate) trust: Tls,
+    pub(crate) verify: Verify,
+    /// The client's certificate chain and private key, as PEM.
+    pub(crate) identity: Option<(String, String)>,
+}
+
+/// What a client checks of the server's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verify {
+    /// The CA and the host name.
+    Full,
+    /// The CA only, as `redis-cli` does. A certificate that is itself in [`Tls::authority`] passes too.
+    Ca,
+    /// Nothing: for pods that make a new certificate at each start.
+    Nothing,
 }
 
 /// How a client makes sure over TLS whom it speaks to.
@@ -202,7 +233,7 @@ pub struct Tally {
     /// Well-formed replies that are no errors.
     pub acknowledged: u64,
     /// Refusals by text.
-    pub refused: std::collections::BTreeMap<String, u64>,
+    pub refused: BTreeMap<String, u64>,
     /// Commands whose fate is not known.
     pub unknown: u64,
     /// Why the first of them is not known.

@@ -76,7 +76,7 @@ struct Next {
 
 impl Writer {
     fn new(plan: Arc<WritePlan>, number: u64, writers: u64, numbers: Arc<AtomicU64>, sink: Sink, clock: Clock) -> Self {
-        let is_costly = plan.address.tls.is_some() || plan.address.sentinels.is_some();
+        let is_costly = plan.address.tls.is_some() || plan.address.route.is_some();
         let mut breath = interval(if is_costly { DEEP_BREATH } else { BREATH });
         breath.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let pace = plan.per_second.filter(|rate| *rate > 0.0).map(|rate| {
@@ -222,9 +222,9 @@ impl Writer {
     }
 }
 
-/// A server that has become a replica, or is a master whom its replicas have left: a client looks for the master again.
+/// The server became a replica, or lost its replicas, its slot or its cluster: a client looks for the master again.
 fn is_moved(fate: &Fate) -> bool {
-    matches!(fate, Fate::Refused { reason } if ["READONLY", "MASTERDOWN", "NOREPLICAS"].iter().any(|word| reason.starts_with(word)))
+    matches!(fate, Fate::Refused { reason } if ["READONLY", "MASTERDOWN", "NOREPLICAS", "MOVED", "CLUSTERDOWN"].iter().any(|word| reason.starts_with(word)))
 }
 
 /// Only the reply that the command must give acknowledges it.

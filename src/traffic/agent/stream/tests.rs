@@ -1,4 +1,7 @@
-use super::*;
+use super::{
+    super::wire::{Tls, Verify},
+    *,
+};
 use std::time::Duration;
 use tokio::{
     net::TcpListener,
@@ -6,7 +9,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{ServerConfig, pki_types::PrivateKeyDer},
+    rustls::{ServerConfig, crypto::ring, pki_types::PrivateKeyDer},
     server::TlsStream,
 };
 
@@ -22,7 +25,8 @@ async fn connected() -> (Stream, TlsStream<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let socket = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connects");
     let (accepted, _) = listener.accept().await.expect("a client");
-    let tls = Tls { authority: certified.cert.pem(), name: Some(NAME.into()) };
+    let trust = Tls { authority: certified.cert.pem(), name: Some(NAME.into()) };
+    let tls = TlsSettings { trust, verify: Verify::Full, identity: None };
     let (stream, server) = tokio::join!(Stream::over(socket, Some(&tls), "127.0.0.1"), acceptor.accept(accepted));
     (stream.expect("shakes hands"), server.expect("shakes hands"))
 }

@@ -1,0 +1,69 @@
+//! The `clients` section of the config file: logins that the manifests do not hold.
+
+use super::{ConfigError, existing};
+use serde::Deserialize;
+use std::path::{Path, PathBuf};
+
+/// One login. What is left out is discovered.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct ClientConfig {
+    /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME`; `None` is every workload.
+    pub(crate) workload: Option<String>,
+    pub(crate) username: Option<String>,
+    pub(crate) password_env: Option<String>,
+    pub(crate) password_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
+}
+
+impl ClientConfig {
+    /// Checks the entry and resolves its paths against the folder of the config file.
+    pub(super) fn resolve(&mut self, folder: &Path, file: &Path) -> Result<(), ConfigError> {
+        let invalid = |problem: &str| Err(ConfigError::Invalid { place: file.display().to_string(), problem: problem.into() });
+        if self.password_env.is_some() && self.password_file.is_some() {
+            return invalid("an entry of `clients` takes `password-env` or `password-file`, not both");
+        }
+        if self.cert_file.is_some() != self.key_file.is_some() {
+            return invalid("an entry of `clients` needs `cert-file` and `key-file` together");
+        }
+        let Self { password_file, ca_file, cert_file, key_file, .. } = self;
+        for (key, path) in [("password-file", password_file), ("ca-file", ca_file), ("cert-file", cert_file), ("key-file", key_file)] {
+            if let Some(path) = path {
+                *path = existing(folder, path, file, format!("clients.{key}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The files that the entry names.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.password_file, &self.ca_file, &self.cert_file, &self.key_file].into_iter().flatten()
+    }
+
+    /// Whether the entry applies to a workload.
+    pub(crate) fn is_for(&self, kind: &str, namespace: &str, name: &str) -> bool {
+        self.workload.as_deref().is_none_or(|wanted| match wanted.split_once('/') {
+            Some((scope, wanted)) => wanted == name && (scope == namespace || scope.eq_ignore_ascii_case(kind)),
+            None => wanted == name,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::Config;
+
+    #[rstest::rstest]
+    #[case("password-env: A, password-file: a", "not both")]
+    #[case("cert-file: a", "together")]
+    #[case("ca-file: a", "clients.ca-file names")]
+    #[case("password: s3cret", "password-env")]
+    fn a_wrong_entry_is_explained(#[case] entry: &str, #[case] words: &str) {
+        let file = tempfile::tempdir().map(|folder| (folder.path().join("c.yaml"), folder)).expect("a folder");
+        std::fs::write(&file.0, format!("clients: [{{{entry}}}]")).expect("written");
+        let error = Config::read(&file.0).expect_err("invalid").to_string();
+        assert!(error.contains(words) && !error.contains("s3cret"), "{error}");
+    }
+}
