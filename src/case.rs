@@ -3,11 +3,12 @@
 mod sharing;
 mod subject;
 
-use crate::{manifest::Roles, survival::{events::Needs, run::unmet_need}};
 use crate::{
     evidence::slug,
+    manifest::Roles,
     mutants::Mutant,
     spec::{BUILT_IN, Scenario},
+    survival::{events::Needs, run::unmet_need},
     target::{Target, TargetError},
     verdict::survival,
 };

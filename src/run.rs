@@ -7,12 +7,12 @@ mod keeping;
 mod trial;
 
 pub use crate::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
-use crate::survival::check::STALLED;
 use crate::{
     case::order,
     evidence::Store,
     report::Event,
     steps::{Failure, World, within_scenario},
+    survival::check::STALLED,
     traffic::Progress,
     verdict::{Outcome, ScenarioResult, StepResult},
     wait::{Waiting, pause, watched},
@@ -87,8 +87,8 @@ impl Runner {
     /// Runs these attempts. Each gives a result, or the attempt for the next round.
     async fn round(&self, cases: &[Case], attempts: &[Attempt]) -> Vec<Result<ScenarioResult, Attempt>> {
         let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
-// The load of the first round may have caused the stall.
-let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
+        // The load of the first round may have caused the stall.
+        let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
         let steps = World::collection();
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
         let mut waiting = VecDeque::from(order(cases).await);
@@ -123,7 +123,13 @@ let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jo
         all
     }
 
-    async fn case(&self, attempt: &Attempt, case: &Case, steps: &Collection<World>, places: &Arc<Places>) -> Result<ScenarioResult, Attempt> {
+    async fn case(
+        &self,
+        attempt: &Attempt,
+        case: &Case,
+        steps: &Collection<World>,
+        places: &Arc<Places>,
+    ) -> Result<ScenarioResult, Attempt> {
         let (index, began) = (attempt.index, Instant::now());
         self.tell(Event::ScenarioStarted { index });
         let evidence = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {

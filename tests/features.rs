@@ -16,7 +16,6 @@ use std::{
 /// One after the other: each fills the machine by itself.
 static MACHINE: Mutex<()> = Mutex::new(());
 
-
 #[test]
 fn every_guarantee_of_every_document_holds_on_this_machine() {
     let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,5 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
 
-use crate::survival::events::Needs;
 use super::{
     Arguments, Problem,
     home::near,
@@ -15,6 +14,7 @@ use crate::{
     mutants,
     report::{Purpose, Style, mutation_json, mutation_text, nearby},
     run::{Keeping, Trial},
+    survival::events::Needs,
     verdict::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
 };
 use clap::{Args, ValueEnum};

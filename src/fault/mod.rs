@@ -2,10 +2,9 @@
 
 mod links;
 
-use crate::target::Capability;
 use crate::{
     manifest::{ObjectKey, json},
-    target::{ContainerRef, Kill, Process, Target, TargetError},
+    target::{Capability, ContainerRef, Kill, Process, Target, TargetError},
     traffic::TrafficError,
     wait::{Look, TimedOut, Until},
 };
@@ -137,7 +136,8 @@ pub(crate) async fn can_break_nodes(target: &dyn Target) -> Result<(), TargetErr
 
 /// How long a pod stays bound to an unreachable node.
 pub(crate) fn toleration(pod: &Value) -> Duration {
-    let mut unreachable = json::list(pod, "/spec/tolerations").iter().filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable");
+    let mut unreachable =
+        json::list(pod, "/spec/tolerations").iter().filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable");
     Duration::from_secs(unreachable.find_map(|toleration| toleration["tolerationSeconds"].as_u64()).unwrap_or(300))
 }
 
@@ -147,12 +147,13 @@ pub(crate) async fn remove_pods_of_lost_node(target: &dyn Target, node: &str, na
     pods.retain(|pod| pod["spec"]["nodeName"] == node && json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet"));
     for pod in &pods {
         let key = key_of(pod);
-        let evicted = Until::within(toleration(pod) + slack).on(target.changes()).met(format!("{key} to be evicted from its lost node"), || async {
-            Ok(match target.get(&key).await?.filter(|now| now["metadata"]["uid"] == pod["metadata"]["uid"]) {
-                Some(now) if now["metadata"]["deletionTimestamp"].is_null() => Look::NotYet("it is bound to the node".into()),
-                now => Look::Ready(now.is_some()),
-            })
-        });
+        let evicted =
+            Until::within(toleration(pod) + slack).on(target.changes()).met(format!("{key} to be evicted from its lost node"), || async {
+                Ok(match target.get(&key).await?.filter(|now| now["metadata"]["uid"] == pod["metadata"]["uid"]) {
+                    Some(now) if now["metadata"]["deletionTimestamp"].is_null() => Look::NotYet("it is bound to the node".into()),
+                    now => Look::Ready(now.is_some()),
+                })
+            });
         match evicted.await {
             // A pod may tolerate the loss of its node for ever.
             Ok(true) | Err(FaultError::Unproved(_)) => delete_pod(target, pod, Deletion::ByForce).await?,

@@ -60,7 +60,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", &id)
         }),
         // Nothing is broken before the Sentinels know each other, and these never do.
-        killer: Killer { step: "one Sentinel is cut off from the healthy master", message: "sees it otherwise" },
+        killer: Killer { step: "one Sentinel is cut off from the healthy master", message: "reaches 0 of 2 other Sentinels" },
     },
     Mutant {
         name: "one-vote-is-enough",
@@ -370,7 +370,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             file(all, "redis-scripts", "start-sentinel", "(myid|", "(")
                 && file(all, "redis-scripts", "start-sentinel", "sentinel announce-ip $HOSTNAME.$DOMAIN\n", "")
         }),
-        killer: Killer { step: "every Sentinel names the same master", message: "sees it otherwise" },
+        killer: Killer { step: "every Sentinel names the same master", message: "counts 2 replicas and" },
     },
     Mutant {
         name: "password-by-its-path",

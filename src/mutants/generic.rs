@@ -1,9 +1,8 @@
 //! Mutants of the generic features, tried on the manifests of `mcp`; those of failover on `aikernel`.
 
-use super::change::file;
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, more_options, redis_workload, set},
+    change::{CONTAINER, file, more_options, redis_workload, set},
 };
 use serde_json::json;
 

@@ -14,7 +14,10 @@ fn the_page_of_findings_is_current() {
     rules.sort_by_key(|rule| rule.id);
     assert!(rules.windows(2).all(|pair| pair[0].id != pair[1].id));
     let mut page = "<!-- Generated from src/rules; run UPDATE=1 cargo test --lib rules to update it. -->\n# Findings\n\n\
-        Each finding has one of these ids. It is `observed` if the run proves it, and `predicted` if it is a risk.\n"
+        Each finding has one of these ids. It is `observed` if the run proves it, and `predicted` if it is a risk.\n\n\
+        These ids have no rule: `not-tested` (a Redis could not be tested), `survival` (a cause from an older report), and for \
+        `--max-outage`, `--max-loss` and `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
+        `required-event-failed` and `required-event-not-tried`.\n"
         .to_owned();
     for rule in rules {
         page += &format!("\n## {}\n\n{}\n", rule.id, rule.explanation);

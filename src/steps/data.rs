@@ -296,7 +296,6 @@ async fn clients_have_written_to_the_cache(world: &mut World) -> Step {
     world.write(cache().count(300)).await
 }
 
-
 /// Writes 300 entries to streams with consumer groups and records them. Some entries are delivered but not acknowledged.
 #[given("clients have written streams with groups and pending entries")]
 async fn clients_have_written_streams(world: &mut World) -> Step {
@@ -344,7 +343,6 @@ async fn every_write_is_lost(world: &mut World) -> Step {
     let failure = Failure::violated(format!("{left} acknowledged writes are still there: {comparison}"));
     Err(failure.pointing_to(world.stage.place_of_data()))
 }
-
 
 /// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]

@@ -36,7 +36,7 @@ impl Timeouts {
     pub(super) fn election(&self, view: &View) -> u64 {
         self.slack
             + match view.pending_election() {
-                Some(monitor) => monitor.election_ms(ELECTIONS),
+                Some(monitor) => super::topology::election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, ELECTIONS),
                 None if view.topology() == Topology::Cluster => 2 * self.detection,
                 None => self.detection,
             }
@@ -53,7 +53,8 @@ impl Timeouts {
                 let replica = view.replicas().find(|(member, _)| member.pod == problem.pod);
                 let redirect = view.monitors().find(|(_, monitor)| {
                     replica.is_some_and(|(member, redis)| {
-                        redis.follows.as_ref() != Some(&monitor.host) && member.run_id.as_ref().is_some_and(|id| monitor.reachable_replicas.contains(id))
+                        redis.follows.as_ref() != Some(&monitor.host)
+                            && member.run_id.as_ref().is_some_and(|id| monitor.reachable_replicas.contains(id))
                     })
                 });
                 usual + redirect.map_or(self.replication, |(_, monitor)| monitor.failover_timeout_ms)

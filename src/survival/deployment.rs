@@ -50,7 +50,7 @@ pub(crate) struct Deployment {
     pub(crate) client: Arc<Client>,
     pub(crate) servers: Vec<Rc<Server>>,
     /// The names under which Sentinels monitor this deployment; empty if all their masters count.
-    pub(super) monitored: Vec<String>,
+    pub(crate) monitored: Vec<String>,
     began: Instant,
     /// By UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
@@ -133,7 +133,8 @@ impl Deployment {
             is_sentinel: server.is_sentinel,
             node: pod.typed.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
             ip: status.pod_ip.clone().unwrap_or_default(),
-            ready: condition("Ready").is_some_and(|ready| ready.status == "True") || !unready.is_empty() && unready.iter().copied().all(is_blocked),
+            ready: condition("Ready").is_some_and(|ready| ready.status == "True")
+                || !unready.is_empty() && unready.iter().copied().all(is_blocked),
             blocked_sidecar: unready.iter().copied().find(|name| is_blocked(name)).cloned(),
             terminating: metadata.deletion_timestamp.is_some(),
             restarts: init_containers().chain(own).map(|container| u64::from(container.restart_count.unsigned_abs())).sum(),
@@ -225,6 +226,7 @@ fn has_ended(status: &PodStatus) -> bool {
 /// What keeps this container, or an init container before it, from running. The pod's other containers do not count.
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
     let status = &pod["status"];
-    let own: Vec<&Value> = status["containerStatuses"].as_array().into_iter().flatten().filter(|status| status["name"] == container).collect();
+    let own: Vec<&Value> =
+        status["containerStatuses"].as_array().into_iter().flatten().filter(|status| status["name"] == container).collect();
     hopeless(&json!({ "status": { "initContainerStatuses": status["initContainerStatuses"], "containerStatuses": own } }), container, 0)
 }

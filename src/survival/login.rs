@@ -70,6 +70,19 @@ impl Access {
         }
     }
 
+    /// For a server whose login is already known.
+    pub(crate) fn with(server: &Server, is_sentinel: bool, login: &Endpoint) -> Self {
+        let endpoint = Endpoint { verify: crate::traffic::Verify::Ca, ..login.at("", server.entrance().0) };
+        Self {
+            server: server.clone(),
+            is_sentinel,
+            redactor: Redactor::default(),
+            material: Ok(Material::default()),
+            granted: OnceCell::from(Granted { endpoint, prefix: String::new(), forbidden: Vec::new() }),
+            refusing: RefCell::default(),
+        }
+    }
+
     /// The login that worked; its host is arbitrary.
     pub(crate) fn known(&self) -> Option<Endpoint> {
         self.granted.get().map(|granted| granted.endpoint.clone())

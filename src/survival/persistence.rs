@@ -120,7 +120,7 @@ mod tests {
     #[case("", "save", true)]
     fn a_snapshot_at_the_end_is_a_matter_of_two_settings(#[case] save: &str, #[case] at_the_end: &str, #[case] saves: bool) {
         let setting = |name: &str| if name == "save" { save } else { at_the_end }.to_owned();
-assert_eq!(Persistence::of(&PodSpec::default(), "redis", setting).snapshots, saves);
+        assert_eq!(Persistence::of(&PodSpec::default(), "redis", setting).snapshots, saves);
     }
 
     #[rstest::rstest]
@@ -138,6 +138,6 @@ assert_eq!(Persistence::of(&PodSpec::default(), "redis", setting).snapshots, sav
         let (mounts, volumes): (Vec<Value>, Vec<Value>) = names.unzip();
         let pod = json!({ "spec": { "containers": [{ "name": "redis", "volumeMounts": mounts }], "volumes": volumes } });
         let pod = PodSpec::deserialize(&pod["spec"]).expect("a pod");
-assert_eq!(Persistence::of(&pod, "redis", |_| directory.into()).storage, expected);
+        assert_eq!(Persistence::of(&pod, "redis", |_| directory.into()).storage, expected);
     }
 }

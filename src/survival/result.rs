@@ -134,5 +134,7 @@ pub(crate) enum SymptomKind {
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
     /// A part of the deployment did not run.
-    LeftOut { part: usize },
+    LeftOut {
+        part: usize,
+    },
 }

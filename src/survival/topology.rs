@@ -45,11 +45,11 @@ impl Monitor {
     pub(crate) fn has_majority(&self) -> bool {
         self.reachable_sentinels.len() as u64 + 1 >= self.votes_needed()
     }
+}
 
-    /// The time that this many elections may take. A Sentinel tries again after twice `failover-timeout`.
-    pub(crate) fn election_ms(&self, attempts: u64) -> u64 {
-        self.down_after_ms + 2 * self.failover_timeout_ms * attempts.saturating_sub(1)
-    }
+/// The time that this many elections may take. A Sentinel tries again after twice `failover-timeout`.
+pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts: u64) -> u64 {
+    down_after_ms + 2 * failover_timeout_ms * (attempts - 1)
 }
 
 impl View {
@@ -84,6 +84,12 @@ impl View {
             (self.votes(member), redis.refuses.is_none(), self.replicas_of(member).count(), !member.terminating, member.ready)
         };
         masters.max_by_key(rank).map(|(member, _)| member)
+    }
+
+    /// The masters that have taken over from the pod `old`: most of the Sentinels that answer name them, if there are Sentinels.
+    pub(crate) fn successors<'v>(&'v self, old: &'v str) -> impl Iterator<Item = &'v Member> {
+        let is_elected = |member: &Member| self.topology() != Topology::Sentinel || self.votes(member) > self.sentinels().count() / 2;
+        self.masters().map(|(member, _)| member).filter(move |member| member.pod != old && is_elected(member))
     }
 
     /// Whether more masters accept writes than there are shards.
@@ -144,20 +150,28 @@ impl View {
             _ => (names.len(), expected.masters.unwrap_or(names.len()).max(1)),
         };
         let refusing = self.masters().filter(|(_, redis)| redis.refuses.is_some());
-        let mut problems: Vec<_> = refusing.map(|(member, _)| Problem::of(ProblemKind::RefusesWrites, member, member.to_string())).collect();
+        let mut problems: Vec<_> =
+            refusing.map(|(member, _)| Problem::of(ProblemKind::RefusesWrites, member, member.to_string())).collect();
         if found < wanted {
-            let text = if wanted == SLOTS { format!("{} slots have no master", wanted - found) } else { format!("a master is missing: {self}") };
+            let text =
+                if wanted == SLOTS { format!("{} slots have no master", wanted - found) } else { format!("a master is missing: {self}") };
             problems.push(Problem::of(ProblemKind::NoMaster, &Member::default(), text));
         } else if found > wanted
             && let Some((extra, _)) = self.masters().find(|(member, _)| Some(*member) != self.master(None))
         {
-            problems.push(Problem::of(ProblemKind::SeveralMasters, extra, format!("there are {} masters: {}", names.len(), names.join(", "))));
+            problems.push(Problem::of(
+                ProblemKind::SeveralMasters,
+                extra,
+                format!("there are {} masters: {}", names.len(), names.join(", ")),
+            ));
         }
         problems
     }
 
     fn link_problem(&self, member: &Member, redis: &Redis) -> Option<Problem> {
-        let is_up = |flags: &str| !["fail", "fail?", "handshake", "noaddr", "disconnected"].iter().any(|bad| flags.split(',').any(|flag| flag == *bad));
+        let is_up = |flags: &str| {
+            !["fail", "fail?", "handshake", "noaddr", "disconnected"].iter().any(|bad| flags.split(',').any(|flag| flag == *bad))
+        };
         for (other, its_own) in self.redis().filter_map(|(other, redis)| Some((other, redis.myself()?))) {
             // Masters vote only for a node that they already know as a replica.
             let text = match redis.cluster.iter().find(|node| node.id == its_own.id) {

@@ -29,8 +29,8 @@ use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use links::{Link, Loss};
 pub use manner::Manner;
-pub(crate) use owner::is_of;
 pub use obstacle::{Obstacle, RESTARTS, hopeless};
+pub(crate) use owner::is_of;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

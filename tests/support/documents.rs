@@ -21,7 +21,6 @@ pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-
 /// Asserts that every guarantee of every document holds on the target.
 pub(crate) fn hold_on(target: &str) {
     // More Redis at once keep both processors of a small machine busy, and Sentinels waiting.

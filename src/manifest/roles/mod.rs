@@ -211,7 +211,7 @@ impl Roles {
             }
         }
         let of_pods = roles.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
-let services: Vec<ServicePort> = roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods).collect();
+        let services: Vec<ServicePort> = roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods).collect();
         for seen in rest {
             let addresses = clients::addresses(&seen.container, &seen.environment, &seen.files, &services);
             let ends = seen.container.init || !seen.container.workload.lasts();

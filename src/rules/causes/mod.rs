@@ -2,6 +2,7 @@
 
 mod clients_cannot_connect;
 mod cluster_node_loses_identity;
+mod cluster_not_formed;
 mod cluster_stale_addresses;
 mod compose_no_restart_policy;
 mod config_file_not_read;
@@ -12,6 +13,7 @@ mod data_on_no_volume;
 mod data_on_temporary_volume;
 mod empty_master_wipes_replicas;
 mod grace_period_too_short;
+mod image_not_available;
 mod independent_masters;
 mod no_automatic_failover;
 mod no_master;
@@ -45,6 +47,8 @@ use crate::rules::Rule;
 
 /// The first rule that confirms a symptom explains it.
 pub(super) const RULES: &[Rule] = &[
+    cluster_not_formed::RULE,
+    image_not_available::RULE,
     empty_master_wipes_replicas::RULE,
     data_on_no_volume::RULE,
     data_on_temporary_volume::RULE,

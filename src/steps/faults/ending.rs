@@ -1,9 +1,9 @@
 //! Redis ended: its pod deleted, its container killed, everything stopped and started; and how it comes back.
 
-use crate::survival::Event;
 use crate::{
     fault::{self, Deletion},
     steps::{Failure, Step, World},
+    survival::Event,
     target::Kill,
     wait::{Look, Until},
 };

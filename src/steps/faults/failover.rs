@@ -9,6 +9,7 @@ use crate::{
         redis::members::{Member, Members},
         stage::Stage,
     },
+    survival::topology::election_ms,
     target::Kill,
     traffic::{Observation, Observing, json_lines},
     wait::{Look, Until},
@@ -39,7 +40,7 @@ impl Stage {
     /// time-out, counted from its own vote.
     fn failover_limit(&self) -> Step<Duration> {
         let monitor = self.monitor()?;
-        Ok(Duration::from_millis(monitor.down_after + 2 * monitor.failover_timeout) + 2 * ELECTION)
+        Ok(Duration::from_millis(election_ms(monitor.down_after, monitor.failover_timeout, 2)) + 2 * ELECTION)
     }
 }
 
@@ -157,13 +158,6 @@ async fn the_node_is_lost(world: &mut World) -> Step {
     world.lose_its_node().await
 }
 
-/// The Redis that calls itself master, is not the old one, and is named by most Sentinels. The one that led the failover names it last, when
-/// the replicas have followed.
-fn successor<'s>(seen: &'s Members, old: &str) -> Option<&'s Member> {
-    let new = seen.masters().find(|member| member.name != old)?;
-    (seen.votes(new) > seen.sentinels.len() / 2).then_some(new)
-}
-
 /// Most Sentinels must name a new master in time, by their settings. A master that restarts within `down-after-milliseconds` may stay.
 #[then("another Redis is master within the time that the Sentinels' settings give")]
 async fn another_is_master(world: &mut World) -> Step {
@@ -176,7 +170,7 @@ async fn another_is_master(world: &mut World) -> Step {
     let began = world.fault.began.unwrap_or_else(Instant::now);
     let back = Cell::new(None::<Duration>);
     world.recovery_is_due(began, limit, "the Sentinels' settings", Some(place.clone()));
-    let became = Until::within(limit.saturating_sub(began.elapsed()).max(ELECTION)).every(Duration::from_millis(100)).met::<_, Failure, _>(
+    let became = Until::within(limit.saturating_sub(began.elapsed()).max(ELECTION)).every(Duration::from_millis(200)).met::<_, Failure, _>(
         format!("most Sentinels to name another master than {old}"),
         || async {
             let seen = group.look().await?;
@@ -186,7 +180,7 @@ async fn another_is_master(world: &mut World) -> Step {
             {
                 back.set(Some(began.elapsed()));
             }
-            if let Some(new) = successor(&seen, &old) {
+            if let Some(new) = seen.successor(&old) {
                 return Ok(Look::Ready(new.clone()));
             }
             let Some(same) = same else { return Ok(Look::NotYet(seen.to_string())) };
@@ -194,8 +188,8 @@ async fn another_is_master(world: &mut World) -> Step {
             let was_missed = back.get().is_none_or(|back| back >= down_after + ELECTION);
             // They may still be calling its old address, and start a failover although it is back.
             let is_calm = back.get().is_some_and(|back| began.elapsed() > back + down_after + ELECTION)
-                && seen.views().all(|(_, view)| view.flags() == "master");
-            let stays = !was_missed && is_calm && seen.votes(same) > seen.sentinels.len() / 2;
+                && seen.view.monitors().all(|(_, monitor)| monitor.flags == "master");
+            let stays = !was_missed && is_calm && seen.votes(&same.name) > seen.sentinels.len() / 2;
             Ok(if stays { Look::Ready(same.clone()) } else { Look::NotYet(seen.to_string()) })
         },
     );
@@ -234,10 +228,10 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
     let (group, old) = (world.group().await?, world.fault.old_master()?);
     let poll = || async {
         let seen = group.look().await?;
-        let is_over = successor(&seen, &old).is_some_and(|new| seen.votes(new) == seen.sentinels.len());
+        let is_over = seen.successor(&old).is_some_and(|new| seen.votes(&new.name) == seen.sentinels.len());
         Ok(if is_over { Look::Ready(()) } else { Look::NotYet(seen.to_string()) })
     };
-    Until::within(world.stage.failover_limit()?).every(Duration::from_millis(100)).met("every Sentinel to name the new master", poll).await
+    Until::within(world.stage.failover_limit()?).every(Duration::from_millis(200)).met("every Sentinel to name the new master", poll).await
 }
 
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.

@@ -13,17 +13,12 @@ mod quorum;
 mod rollout;
 mod tilt;
 
-use crate::survival;
 use self::{failover::Failover, freezing::Useless, links::CutOff, rollout::Rollout};
 use crate::{
     fault::FaultError,
     manifest::Place,
-    steps::{
-        Failure, Step, World,
-        manifests::claims::Growth,
-        stage::live::restarts,
-       
-    },
+    steps::{Failure, Step, World, manifests::claims::Growth, stage::live::restarts},
+    survival,
     target::{ContainerRef, Link, Loss},
     traffic::Endpoint,
     verdict::history::{Event, EventKind, Limit, Span},
@@ -79,7 +74,6 @@ impl FaultLog {
     pub(super) fn ended(&self) -> Option<Instance> {
         self.ended.clone()
     }
-
 
     /// What was broken and mended, and how long recovery may take.
     pub(super) fn told(&self) -> (&[Event], Option<&Limit>) {

@@ -1,22 +1,20 @@
 //! A node lost and given back, and one drained that takes pods again.
 
-use crate::fault::{DRAIN, NODE_MONITOR};
-use crate::survival::Event;
 use crate::{
     fault,
-    fault::key_of,
+    fault::{DRAIN, NODE_MONITOR, key_of},
     manifest::json::holds,
     steps::{
         Failure, Step, World,
         stage::live::{is_ending, last_event_of},
-       
     },
-    target::{Capability, Target},
+    survival::Event,
+    target::{ Target},
     wait::{Look, Until},
 };
 use cucumber::{then, when};
 use serde_json::Value;
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, };
 
 impl World {
     /// A fault of the node that runs Redis begins, which ends its pod in this way: the target, the pod, and the node.
@@ -59,7 +57,8 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
     let lost = world.fault.node.clone().ok_or_else(|| Failure::broken("no node was lost by an earlier step"))?;
-    let limit = world.stage.redis_pods().await?.first().map_or(NODE_MONITOR, |pod| fault::toleration(pod) + NODE_MONITOR + world.stage.patience());
+    let limit =
+        world.stage.redis_pods().await?.first().map_or(NODE_MONITOR, |pod| fault::toleration(pod) + NODE_MONITOR + world.stage.patience());
     let told = Until::within(limit)
         .on(target.changes())
         .met::<_, Failure, _>(format!("a pod of {} that waits for a volume on {lost}", redis.workload), || async {
@@ -123,4 +122,3 @@ async fn the_drained_node_takes_pods_again(world: &mut World) -> Step {
     fault::uncordon_node(target.as_ref(), &node).await?;
     Ok(())
 }
-

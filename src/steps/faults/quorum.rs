@@ -3,11 +3,7 @@
 use super::{failover::ELECTION, tilt};
 use crate::{
     fault,
-    steps::{
-        Failure, Step, World,
-        redis::members::{Group, Member, Role},
-        stage::Stage,
-    },
+    steps::{Failure, Step, World, redis::members::Member, stage::Stage},
     target::{Capability, Link, Loss},
     wait::pause,
 };
@@ -57,7 +53,7 @@ async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
 async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
     world.stage.target().await?.capability(Capability::Partition).await?;
     let (master, seen) = world.the_master_is_about_to_go().await?;
-    let lonely = seen.sentinels.iter().map(|(member, _)| member).find(|member| member.name != master.name);
+    let lonely = seen.sentinels.iter().find(|member| member.name != master.name);
     let lonely = lonely.ok_or_else(|| Failure::broken("every Sentinel is in the master's own pod"))?;
     let links = Link::both(&master.key(), &lonely.key()).into();
     world.cut(&format!("the Sentinel of {} is cut off from {}", lonely.name, master.name), links, lonely, &master).await
@@ -99,15 +95,16 @@ async fn the_same_stays_master(world: &mut World) -> Step {
     let until = Instant::now() + window;
     let mut tilted = BTreeSet::new();
     while Instant::now() < until {
-        tilted.extend(group.tilted().await?);
-        if let Some(other) = usurper(&group, &old).await? {
+        let seen = group.look().await?;
+        tilted.extend(seen.tilted());
+        let named = seen.redis.iter().filter(|member| seen.votes(&member.name) > 0);
+        if let Some(other) = seen.masters().chain(named).map(|member| &member.name).find(|name| **name != old) {
             return Err(Failure::violated_at(place, format!("{other} was made master in the place of {old}")));
         }
-        pause(Duration::from_millis(100)).await;
+        pause(Duration::from_millis(200)).await;
     }
     let seen = group.look().await?;
-    let loyal = seen.redis.iter().find(|(member, _)| member.name == old).map_or(0, |(member, _)| seen.votes(member));
-    if loyal <= seen.sentinels.len() / 2 {
+    if seen.votes(&old) <= seen.sentinels.len() / 2 {
         return Err(Failure::broken(format!("most Sentinels do not say who is master: {seen}")));
     }
     if !tilted.is_empty() {
@@ -115,11 +112,4 @@ async fn the_same_stays_master(world: &mut World) -> Step {
     }
     world.stage.note(format!("{old} stayed master for {} s", window.as_secs()));
     Ok(())
-}
-
-/// Another Redis that calls itself master, or is called so by a Sentinel.
-async fn usurper(group: &Group, old: &str) -> Step<Option<String>> {
-    let seen = group.look().await?;
-    let leads = |(member, role): &&(Member, Role)| member.name != old && (*role == Role::Master || seen.votes(member) > 0);
-    Ok(seen.redis.iter().find(leads).map(|(member, _)| member.name.clone()))
 }

@@ -2,6 +2,7 @@
 
 use crate::{
     steps::{Failure, Step, World, redis::members::Group, stage::Stage},
+    survival::check::STALLED,
     traffic::Observation,
     wait::{Look, Until},
 };
@@ -17,7 +18,7 @@ impl Stage {
         Until::within(self.patience())
             .every(Duration::from_millis(200))
             .met::<_, Failure, _>("every Sentinel to take part in failovers", || async {
-                let tilted = group.tilted().await?;
+                let tilted = group.look().await?.tilted();
                 Ok(if tilted.is_empty() { Look::Ready(()) } else { Look::NotYet(told(&tilted)) })
             })
             .await
@@ -41,7 +42,7 @@ impl World {
     /// so that all are asked as well.
     async fn tilted_since(&mut self) -> Step<BTreeSet<String>> {
         let (group, target) = (self.group().await?, self.stage.target().await?);
-        let mut tilted = group.tilted().await?;
+        let mut tilted = group.look().await?.tilted();
         // A Sentinel that is stalled right now cannot be asked. One on a lost node has no log either.
         for member in group.watchers().await? {
             if target.logs(&member.container, false).await.is_ok_and(|log| ends_tilted(&String::from_utf8_lossy(&log))) {
@@ -66,10 +67,7 @@ fn tilts(seen: &Observation) -> impl Iterator<Item = String> {
 /// What it means that these Sentinels are in TILT mode.
 pub(super) fn told(tilted: &BTreeSet<String>) -> String {
     let names: Vec<&str> = tilted.iter().map(String::as_str).collect();
-    format!(
-        "the {} stood still for two seconds, of a busy disk say, and took part in nothing for thirty (TILT mode)",
-        names.join(" and the ")
-    )
+    format!("{STALLED}: the {} entered TILT mode, which suspends failovers for 30 s", names.join(" and the "))
 }
 
 #[cfg(test)]
@@ -92,7 +90,7 @@ mod tests {
         let tilted: BTreeSet<String> = tilts(&heard(TILT)).collect();
         let outcome = Failure::violated("redis-0 is master still").undecided_if(Some(told(&tilted))).at("Then another is master".into());
         let Outcome::Broken { message, .. } = outcome else { panic!("{outcome:?}") };
-        assert!(message.starts_with("the Sentinel of redis-1 and the Sentinel of redis-2 stood still"), "{message}");
+        assert!(message.starts_with("the machine stalled: the Sentinel of redis-1 and the Sentinel of redis-2 entered"), "{message}");
         assert!(message.ends_with("; redis-0 is master still"), "{message}");
         assert_eq!(tilts(&heard("+sdown")).count(), 0);
     }

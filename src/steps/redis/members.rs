@@ -5,7 +5,7 @@ use crate::{
     manifest::{ObjectKey, roles},
     steps::{
         Failure, Step, World,
-        redis::told_by,
+        
         stage::{
             Stage,
             address::{in_pod, stable_name},
@@ -14,19 +14,21 @@ use crate::{
             workload::Redis,
         },
     },
-    target::{ContainerRef, Target},
-    traffic::{Answer, Client, Endpoint, Limits, Observable, Observing, Reply, Secret, Value as Told},
+    survival::{
+        deployment::{Deployment, Server},
+        login::Access,
+        view::View,
+    },
+    target::{ContainerRef, },
+    traffic::{  Endpoint,  Observable, Observing,   },
 };
-use futures::future::{try_join, try_join_all};
 use serde_json::Value;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     fmt,
-    sync::Arc,
+    rc::Rc,
+    
 };
-
-/// As long as one question waits: whoever is gone or frozen does not hold up the others.
-const ASKED: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
 
 /// A Redis or a Sentinel in its pod.
 #[derive(Clone, Debug)]
@@ -50,127 +52,52 @@ impl Member {
     pub(in crate::steps) fn as_sentinel(&self) -> String {
         format!("Sentinel of {}", self.name)
     }
-
-    /// Whether the host that a Sentinel or a replica names is this pod: by its name or by its address.
-    pub(in crate::steps) fn is_at(&self, host: &str) -> bool {
-        host == self.endpoint.host || host.split('.').next() == Some(self.name.as_str())
-    }
 }
 
-/// What a Redis says of itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::steps) enum Role {
-    Master,
-    Replica {
-        of: String,
-        linked: bool,
-    },
-    /// It does not answer, or refuses to tell.
-    Silent(String),
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Master => f.write_str("is master"),
-            Self::Replica { of, linked: true } => write!(f, "follows {of}"),
-            Self::Replica { of, linked: false } => write!(f, "does not reach its master {of}"),
-            Self::Silent(why) => write!(f, "does not answer ({why})"),
-        }
-    }
-}
-
-/// What a Sentinel says of the master that it watches.
-#[derive(Clone, Debug, Default)]
-pub(in crate::steps) struct View(BTreeMap<String, String>);
-
-impl View {
-    fn of(reply: &Reply) -> Option<Self> {
-        let Answer::Value(value) = &reply.answer else { return None };
-        let words: Vec<String> = value.array()?.iter().filter_map(Told::text).collect();
-        Some(Self(words.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()))
-    }
-
-    /// The host of the master.
-    pub(in crate::steps) fn master(&self) -> &str {
-        self.0.get("ip").map_or("", String::as_str)
-    }
-
-    /// `num-other-sentinels`, `num-slaves`, `quorum`, `config-epoch`.
-    pub(in crate::steps) fn number(&self, name: &str) -> u64 {
-        self.0.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
-    }
-
-    /// `master`, or with it what is wrong: `master,o_down`.
-    pub(in crate::steps) fn flags(&self) -> &str {
-        self.0.get("flags").map_or("", String::as_str)
-    }
-}
-
-/// All members at one look, each with what it says.
+/// One poll of the survival engine, with the address of each member.
 #[derive(Clone, Debug)]
 pub(in crate::steps) struct Members {
-    pub(in crate::steps) redis: Vec<(Member, Role)>,
-    pub(in crate::steps) sentinels: Vec<(Member, Option<View>)>,
+    pub(in crate::steps) view: View,
+    pub(in crate::steps) redis: Vec<Member>,
+    pub(in crate::steps) sentinels: Vec<Member>,
 }
 
 impl Members {
     /// Those that call themselves master.
     pub(in crate::steps) fn masters(&self) -> impl Iterator<Item = &Member> {
-        self.redis.iter().filter(|(_, role)| *role == Role::Master).map(|(member, _)| member)
+        self.redis.iter().filter(|member| self.view.masters().any(|(master, _)| master.pod == member.name))
     }
 
     /// Any other Redis.
     pub(in crate::steps) fn another_than(&self, known: &Member) -> Option<&Member> {
-        self.redis.iter().map(|(member, _)| member).find(|member| member.name != known.name)
+        self.redis.iter().find(|member| member.name != known.name)
     }
 
     /// Their pods, of which one may run both.
     pub(in crate::steps) fn pods(&self) -> BTreeSet<ObjectKey> {
-        let all = self.redis.iter().map(|(member, _)| member).chain(self.sentinels.iter().map(|(member, _)| member));
-        all.map(Member::key).collect()
+        self.redis.iter().chain(&self.sentinels).map(Member::key).collect()
     }
 
-    /// How many Sentinels take it for the master.
-    pub(in crate::steps) fn votes(&self, member: &Member) -> usize {
-        self.views().filter(|(_, view)| member.is_at(view.master())).count()
+    /// How many Sentinels name the Redis of this pod as master.
+    pub(in crate::steps) fn votes(&self, pod: &str) -> usize {
+        self.view.members.iter().filter(|member| member.pod == pod).map(|member| self.view.votes(member)).sum()
     }
 
-    /// Host and port of the master that every Sentinel names in peace, with at least so many replicas, and that each of these Redis is or
-    /// follows.
-    pub(in crate::steps) fn settled_master(&self, replicas: u64) -> Option<(String, u16)> {
-        let (_, first) = self.views().next()?;
-        let (host, port) = (first.master(), u16::try_from(first.number("port")).ok()?);
-        let is_at_peace = |view: &View| view.master() == host && view.flags() == "master" && view.number("num-slaves") >= replicas;
-        let has_its_place = |(member, role): &(Member, Role)| match role {
-            Role::Master => member.is_at(host),
-            Role::Replica { linked, .. } => *linked,
-            Role::Silent(_) => false,
-        };
-        (self.views().all(|(_, view)| is_at_peace(view)) && self.redis.iter().all(has_its_place)).then(|| (host.to_owned(), port))
+    /// The master that has taken over from the pod `old`.
+    pub(in crate::steps) fn successor(&self, old: &str) -> Option<&Member> {
+        let new = self.view.successors(old).find(|new| self.view.votes(new) > self.sentinels.len() / 2)?;
+        self.redis.iter().find(|member| member.name == new.pod)
     }
 
-    /// Each Sentinel that answers, with its name.
-    pub(in crate::steps) fn views(&self) -> impl Iterator<Item = (&str, &View)> {
-        self.sentinels.iter().filter_map(|(member, view)| Some((member.name.as_str(), view.as_ref()?)))
+    /// The Sentinels in TILT mode: `Sentinel of redis-0`.
+    pub(in crate::steps) fn tilted(&self) -> BTreeSet<String> {
+        self.view.sentinels().filter(|(_, sentinel)| sentinel.tilt).map(|(member, _)| format!("Sentinel of {}", member.pod)).collect()
     }
 }
 
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let redis = self.redis.iter().map(|(member, role)| format!("{} {role}", member.name));
-        let sentinels = self.sentinels.iter().map(|(member, view)| match view {
-            Some(view) => format!(
-                "the Sentinel of {} names {} ({}; {} replicas, {} other Sentinels)",
-                member.name,
-                view.master().split('.').next().unwrap_or_default(),
-                view.flags(),
-                view.number("num-slaves"),
-                view.number("num-other-sentinels"),
-            ),
-            None => format!("the Sentinel of {} does not answer", member.name),
-        });
-        f.write_str(&redis.chain(sentinels).collect::<Vec<_>>().join("; "))
+        self.view.fmt(f)
     }
 }
 
@@ -205,22 +132,26 @@ impl World {
             sentinel.server.replicas = self.stage.asked_for(&sentinel.server.id.workload, sentinel.server.replicas).await?;
         }
         let (target, client) = (self.stage.target().await?, self.client().await?);
-        let master =
-            sentinels.iter().flat_map(|sentinel| &sentinel.monitors).next().map(|monitor| monitor.name.clone()).unwrap_or_default();
-        Ok(Group { target, client, redis, endpoint, sentinels, sentinel_password: self.stage.sentinel_password.clone(), master })
+        let tls = endpoint.sentinels.as_ref().and_then(|sentinels| sentinels.tls.clone());
+        let sentinel_login = Endpoint { tls, password: self.stage.sentinel_password.clone(), ..Endpoint::default() };
+        let server = |role: &roles::Server, is_sentinel, login| {
+            Rc::new(Server { role: role.clone(), is_sentinel, access: Access::with(role, is_sentinel, login), left_out: Vec::new() })
+        };
+        let mut servers = vec![server(&redis.role.server, false, &endpoint)];
+        servers.extend(sentinels.iter().map(|sentinel| server(&sentinel.server, true, &sentinel_login)));
+        let mut deployment = Deployment::new(target, client, servers);
+        deployment.monitored.extend(sentinels.iter().flat_map(|sentinel| &sentinel.monitors).next().map(|monitor| monitor.name.clone()));
+        Ok(Group { deployment, redis, endpoint, sentinels, sentinel_login })
     }
 }
 
 /// A master, its replicas and their Sentinels, whichever pods they are in.
 pub(in crate::steps) struct Group {
-    target: Arc<dyn Target>,
-    client: Arc<Client>,
+    deployment: Deployment,
     redis: Redis,
     endpoint: Endpoint,
     sentinels: Vec<roles::Sentinel>,
-    sentinel_password: Option<Secret>,
-    /// What the Sentinels call their master; empty without them.
-    master: String,
+    sentinel_login: Endpoint,
 }
 
 impl Group {
@@ -236,7 +167,7 @@ impl Group {
 
     /// Every Redis that has an address and is not ending.
     pub(in crate::steps) async fn redis(&self) -> Step<Vec<Member>> {
-        let pods = self.redis.pods(self.target.as_ref()).await?;
+        let pods = self.redis.pods(self.deployment.target.as_ref()).await?;
         Ok(members(&pods, &self.redis.container, &self.endpoint, self.redis.role.server.entrance().0))
     }
 
@@ -247,13 +178,12 @@ impl Group {
 
     /// Every Sentinel that has an address and is not ending.
     pub(in crate::steps) async fn watchers(&self) -> Step<Vec<Member>> {
-        let tls = self.endpoint.sentinels.as_ref().and_then(|sentinels| sentinels.tls.clone());
-        let (mut all, endpoint) = (Vec::new(), Endpoint { tls, password: self.sentinel_password.clone(), ..Endpoint::default() });
+        let mut all = Vec::new();
         for sentinel in &self.sentinels {
             let workload = &sentinel.server.id.workload;
-            let mut pods = self.target.list("Pod", Some(&workload.namespace)).await?;
+            let mut pods = self.deployment.target.list("Pod", Some(&workload.namespace)).await?;
             pods.retain(|pod| is_of(pod, workload));
-            all.extend(members(&pods, &sentinel.server.id.name, &endpoint, sentinel.server.entrance().0));
+            all.extend(members(&pods, &sentinel.server.id.name, &self.sentinel_login, sentinel.server.entrance().0));
         }
         Ok(all)
     }
@@ -263,23 +193,17 @@ impl Group {
         complete(self.watchers().await?, self.sentinels(), "Sentinels")
     }
 
-    /// Asks every one of them once.
+    /// Polls every member that has an address and is not terminating.
     pub(in crate::steps) async fn look(&self) -> Step<Members> {
-        let (redis, sentinels) = try_join(self.redis(), self.watchers()).await?;
-        let roles = try_join_all(redis.iter().map(|member| role(&self.client, member)));
-        let views = try_join_all(sentinels.iter().map(|member| view(&self.client, member, &self.master)));
-        let (roles, views) = try_join(roles, views).await?;
-        Ok(Members { redis: redis.into_iter().zip(roles).collect(), sentinels: sentinels.into_iter().zip(views).collect() })
-    }
-
-    /// Those Sentinels that say they take part in nothing, since they have stood still: `Sentinel of redis-0`.
-    pub(in crate::steps) async fn tilted(&self) -> Step<BTreeSet<String>> {
-        let sentinels = self.watchers().await?;
-        let replies =
-            try_join_all(sentinels.iter().map(|member| self.client.command_within(&member.endpoint, &["INFO", "sentinel"], ASKED)));
-        let is_tilted = |reply: &Reply| reply.text().is_some_and(|info| told_by(&info, "sentinel_tilt") == Some("1"));
-        let all = sentinels.iter().zip(replies.await?);
-        Ok(all.filter(|(_, reply)| is_tilted(reply)).map(|(member, _)| member.as_sentinel()).collect())
+        let mut seen = Members { view: self.deployment.poll().await?, redis: Vec::new(), sentinels: Vec::new() };
+        seen.view.members.retain(|member| !member.terminating && !member.ip.is_empty());
+        for member in &seen.view.members {
+            let (list, login) =
+                if member.is_sentinel { (&mut seen.sentinels, &self.sentinel_login) } else { (&mut seen.redis, &self.endpoint) };
+            let port = self.deployment.server(member)?.role.entrance().0;
+            list.extend(members(std::slice::from_ref(&self.deployment.pod(member).json), &member.container, login, port));
+        }
+        Ok(seen)
     }
 
     /// Looks at all of them twenty times a second until it is told to stop.
@@ -290,9 +214,9 @@ impl Group {
             name: member.as_sentinel(),
             endpoint: member.endpoint,
             host: member.host,
-            sentinel_of: Some(self.master.clone()),
+            sentinel_of: Some(self.deployment.monitored.concat()),
         });
-        Ok(self.client.observe(redis.chain(sentinels).collect()).await?)
+        Ok(self.deployment.client.observe(redis.chain(sentinels).collect()).await?)
     }
 }
 
@@ -314,19 +238,4 @@ fn members(pods: &[Value], container: &str, endpoint: &Endpoint, port: u16) -> V
         })
     };
     pods.iter().filter(|pod| !is_ending(pod)).filter_map(member).collect()
-}
-
-async fn role(client: &Client, member: &Member) -> Step<Role> {
-    let reply = client.command_within(&member.endpoint, &["ROLE"], ASKED).await?;
-    let Answer::Value(value) = &reply.answer else { return Ok(Role::Silent(reply.to_string())) };
-    let json = value.to_json();
-    Ok(match json[0].as_str() {
-        Some("master") => Role::Master,
-        Some("slave") => Role::Replica { of: json[1].as_str().unwrap_or_default().to_owned(), linked: json[3] == "connected" },
-        _ => Role::Silent(reply.to_string()),
-    })
-}
-
-async fn view(client: &Client, member: &Member, master: &str) -> Step<Option<View>> {
-    Ok(View::of(&client.command_within(&member.endpoint, &["SENTINEL", "MASTER", master], ASKED).await?))
 }

@@ -3,14 +3,12 @@
 use crate::{
     steps::{
         Failure, Step, World,
-        redis::{
-            members::{Members, Role},
-            told_by,
-        },
+        redis::{members::Members, told_by},
         stage::address::NO_SENTINEL,
     },
+    survival::{topology::Expected, view::ProblemKind},
     target::image::Programs,
-    traffic::{Answer, Client, Endpoint, Ledger, NOBODYS},
+    traffic::{Answer,   Ledger, NOBODYS},
     wait::{Look, Until},
 };
 use cucumber::{given, then};
@@ -62,7 +60,7 @@ impl World {
     async fn agree_within(&mut self, limit: Duration, knows: fn(&u64, &u64) -> bool) -> Step<Members> {
         let group = self.group().await?;
         let (redis, sentinels) = (group.size(), group.sentinels());
-        let agreement = Until::within(limit).every(Duration::from_millis(100)).met(
+        let agreement = Until::within(limit).every(Duration::from_millis(250)).met(
             "one master, whom all follow and every Sentinel names, with all of them known to each Sentinel",
             || async {
                 let seen = group.look().await?;
@@ -75,29 +73,25 @@ impl World {
         self.stage.while_they_start(agreement).await
     }
 
-    /// Waits until every replica has read as far as the master has written by now. One that was cut off counts as linked before it has read
-    /// anything of what it missed.
+    /// Waits until every replica has what the master has written so far. One that was cut off counts as linked before that.
     async fn all_caught_up(&mut self, members: &Members) -> Step {
-        let client = self.client().await?;
-        let master = members.masters().next().ok_or_else(|| Failure::broken(format!("there is no master: {members}")))?;
-        let written = offset(&client, &master.endpoint).await?;
-        for (replica, _) in members.redis.iter().filter(|(member, _)| member.name != master.name) {
-            Until::within(self.stage.patience())
-                .every(Duration::from_millis(100))
-                .met::<_, Failure, _>(format!("{} to have read up to {written}", replica.name), || async {
-                    let read = offset(&client, &replica.endpoint).await?;
-                    Ok(if read >= written { Look::Ready(()) } else { Look::NotYet(format!("up to {read}")) })
-                })
-                .await?;
-        }
-        Ok(())
+        let (group, written) = (self.group().await?, members.view.masters().map(|(_, master)| master.offset).max().unwrap_or(0));
+        let poll = || async {
+            let seen = group.look().await?;
+            let caught_up = seen.view.redis().filter(|(_, redis)| redis.offset >= written).count();
+            Ok(if caught_up >= members.redis.len() { Look::Ready(()) } else { Look::NotYet(seen.to_string()) })
+        };
+        Until::within(self.stage.patience())
+            .every(Duration::from_millis(100))
+            .met(format!("the replicas to reach offset {written}"), poll)
+            .await
     }
 
     /// Holds the ledger against what each of them has, the replicas too.
     pub(in crate::steps) async fn each_has(&mut self, members: &Members, ledger: &Ledger) -> Step {
         self.all_caught_up(members).await?;
         let client = self.client().await?;
-        for (member, _) in &members.redis {
+        for member in &members.redis {
             let comparison = client.compare(ledger, &member.endpoint).await?;
             self.data.was_compared(&comparison);
             if !comparison.is_whole() {
@@ -109,40 +103,21 @@ impl World {
     }
 }
 
-/// How far a master has written, or a replica read: bytes since replication began.
-async fn offset(client: &Client, endpoint: &Endpoint) -> Step<i64> {
-    let reply = client.command(endpoint, &["ROLE"]).await?;
-    let Answer::Value(value) = &reply.answer else { return Err(Failure::broken(format!("{endpoint} does not tell its role: {reply}"))) };
-    let role = value.to_json();
-    let at = if role[0] == "master" { 1 } else { 4 };
-    role[at].as_i64().ok_or_else(|| Failure::broken(format!("{endpoint} does not say how far it is")))
-}
-
-/// What keeps a group of so many from being one.
+/// What keeps this many Redis and Sentinels from agreeing on one master.
 fn disagreement(seen: &Members, redis: u64, sentinels: u64, knows: fn(&u64, &u64) -> bool) -> Option<String> {
-    let masters: Vec<_> = seen.masters().collect();
-    let [master] = masters[..] else { return Some(format!("{} call themselves master", masters.len())) };
-    let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
-    if count(seen.redis.len()) != redis || count(seen.sentinels.len()) != sentinels {
-        return Some(format!("{} Redis and {} Sentinels are there", seen.redis.len(), seen.sentinels.len()));
+    let answering = (seen.view.redis().count() as u64, seen.view.sentinels().count() as u64);
+    if answering != (redis, sentinels) {
+        return Some(format!("{} Redis and {} Sentinels answer", answering.0, answering.1));
     }
-    let apart = seen.redis.iter().find(|(member, role)| match role {
-        Role::Master => false,
-        Role::Replica { of, linked } => !linked || !master.is_at(of) || member.name == master.name,
-        Role::Silent(_) => true,
-    });
-    if let Some((member, role)) = apart {
-        return Some(format!("{} {role}", member.name));
-    }
-    let strange = seen.sentinels.iter().find(|(_, view)| {
-        !view.as_ref().is_some_and(|view| {
-            master.is_at(view.master())
-                && view.flags() == "master"
-                && knows(&view.number("num-slaves"), &(redis - 1))
-                && knows(&view.number("num-other-sentinels"), &(sentinels - 1))
-        })
-    });
-    strange.map(|(member, _)| format!("the Sentinel of {} sees it otherwise", member.name))
+    // Other steps check these.
+    let others = [ProblemKind::NotReady, ProblemKind::RefusesWrites, ProblemKind::SentinelTilt];
+    let problem = seen.view.problems(&Expected::default()).into_iter().find(|problem| !others.contains(&problem.kind));
+    problem.map(|problem| problem.text).or_else(|| {
+        let mut monitors = seen.view.monitors();
+        let (member, monitor) =
+            monitors.find(|(_, monitor)| !knows(&monitor.replicas, &(redis - 1)) || !knows(&monitor.other_sentinels, &(sentinels - 1)))?;
+        Some(format!("the Sentinel of {} counts {} replicas and {} other Sentinels", member.pod, monitor.replicas, monitor.other_sentinels))
+    })
 }
 
 /// Waits until there is one master with this many connected replicas, and every Sentinel knows all of them.
@@ -188,8 +163,8 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
     let place = world.stage.monitor()?.place;
     let seen = world.all_agree().await?;
-    for (name, view) in seen.views() {
-        let (quorum, all) = (view.number("quorum"), view.number("num-other-sentinels") + 1);
+    for (member, monitor) in seen.view.monitors() {
+        let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
         if quorum != all / 2 + 1 {
             return Err(Failure::violated_at(
                 place,

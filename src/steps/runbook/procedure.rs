@@ -40,7 +40,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     if block.text.contains("$SENTINEL_") {
         variables.push(("SENTINEL_MASTER", world.stage.monitor()?.name));
         let roles = world.stage.roles()?;
-        let ((member, _), sentinel) =
+        let (member, sentinel) =
             members.sentinels.first().zip(roles.sentinels.first()).ok_or_else(|| Failure::broken("no Sentinel runs"))?;
         variables.push(("SENTINEL_POD", member.name.clone()));
         variables.push(("SENTINEL_CONTAINER", member.container.container.clone()));

@@ -18,7 +18,6 @@ use crate::{
     verdict::Cause,
     wait::{Look, Until, watched},
 };
-use serde_json::json;
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
 /// How many lines of a container's last words are told.
@@ -95,7 +94,6 @@ impl Stage {
             Until::within(ALL_THE_TIME).every(Duration::from_secs(2)).met("an init container that lacks a tool", look).await
         }))
     }
-
 
     /// What is told of a program whose pod is of this object.
     pub(in crate::steps) async fn not_started(&mut self, object: &Object, pod: &str, obstacle: &Obstacle) -> Failure {

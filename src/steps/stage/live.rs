@@ -1,11 +1,11 @@
 //! Live pods and events as steps read them; it waits for nothing and judges nothing.
 
+pub(in crate::steps) use crate::target::is_of;
 use crate::{
     fault::key_of,
     manifest::{ObjectKey, Workload},
     target::ContainerRef,
 };
-pub(in crate::steps) use crate::target::is_of;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use std::time::Duration;
 pub(in crate::steps) fn is_ending(pod: &Value) -> bool {
     !pod["metadata"]["deletionTimestamp"].is_null()
 }
-
 
 /// What is seen of the pods, in one sentence each.
 pub(in crate::steps) fn describe(pods: &[Value], events: &[Value], workload: &ObjectKey) -> String {

@@ -28,7 +28,9 @@ impl World {
         for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
             let same = as_written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&peer.id.workload, &peer.id.name));
             if let Some((file, place)) = same.flat_map(|known| &known.config.missing).find(|file| !peer.config.missing.contains(file)) {
-                return Err(Failure::skipped(format!("{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE")));
+                return Err(Failure::skipped(format!(
+                    "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
+                )));
             }
         }
         if server.replicas == Some(0) {
@@ -38,12 +40,14 @@ impl World {
         if self.trial.impossible.is_some() {
             return Ok(());
         }
-        let mut objects = set.relevant_to(&redis.workload.namespace).objects;
+        let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
+        let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
         for object in &mut objects {
             let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) else { continue };
             let (key, place) = (object.key(), object.place_of("/spec/replicas"));
             if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
-                let reason = format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
+                let reason =
+                    format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
                 return Err(Failure::skipped(reason).standing_at([place]));
             }
             self.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
@@ -76,7 +80,7 @@ impl World {
         Ok(Rc::clone(self.trial.run.insert(run)))
     }
 
-    pub(in crate::steps) fn plan(&self) -> Step<Plan> {
+    fn plan(&self) -> Step<Plan> {
         Ok(Plan {
             set: self.stage.set()?,
             roles: self.stage.roles()?,

@@ -69,7 +69,8 @@ impl World {
             return verdict;
         };
         self.trial.result = Some(Survival {
-            reason: (checked.fate == Fate::NotTried).then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
+            reason: (checked.fate == Fate::NotTried)
+                .then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
             acknowledged: checked.acknowledged,
             lost: checked.lost,
             down_ms: checked.down_ms,

@@ -114,7 +114,9 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
         let (_, comparison) = world.comparison().await?;
         match run.observation.borrow().shards[0].persistence.promise(event) {
             _ if comparison.is_whole() => world.stage.note(format!("keeps: {comparison}")),
-            Some(promise) => return Err(Failure::violated(format!("{promise}, and yet: {comparison}")).pointing_to(world.stage.place_of_data())),
+            Some(promise) => {
+                return Err(Failure::violated(format!("{promise}, and yet: {comparison}")).pointing_to(world.stage.place_of_data()));
+            }
             None => world.stage.note(format!("loses, as the manifests promise nothing here: {comparison}")),
         }
     }

@@ -97,7 +97,9 @@ impl Checked {
             self.symptoms.push(Symptom { kind: SymptomKind::Unhealthy(problem.clone()), severity, text: problem.text.clone() });
         }
         // A sidecar that crashes keeps its pod out of every Service.
-        for member in before.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && before.problems.is_empty()) {
+        for member in
+            before.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && before.problems.is_empty())
+        {
             if let Some(crash) = observation.crashes.iter().find(|crash| crash.pod == member.pod) {
                 self.report(SymptomKind::Unhealthy(Problem::of(ProblemKind::Crash, member, crash.text.clone())), true, crash.text.clone());
             }
@@ -147,7 +149,11 @@ impl Checked {
         let is_bare = problems.iter().any(|problem| problem.kind == ProblemKind::MissingPod && problem.workload.starts_with("Pod "));
         for problem in problems {
             self.mark_down(observation, &after.view, problem);
-            self.report(SymptomKind::NotRecovered(problem.clone()), !is_bare, format!("after {} s: {}", after.waited_ms / 1000, problem.text));
+            self.report(
+                SymptomKind::NotRecovered(problem.clone()),
+                !is_bare,
+                format!("after {} s: {}", after.waited_ms / 1000, problem.text),
+            );
         }
         if let Some(reason) = &observation.stuck_rollout {
             self.report(SymptomKind::StuckRollout, false, format!("the rollout of {} does not finish: {reason}", observation.workload));
@@ -159,7 +165,10 @@ impl Checked {
         let was_hit = |pod: &String| observation.faults.iter().any(|fault| fault.pods.contains(pod));
         let own = || observation.before.view.redis().map(|(member, _)| member).filter(|member| member.workload == observation.workload);
         for (index, shard) in observation.shards.iter().enumerate() {
-            if observation.topology == Topology::Independent && !was_hit(&shard.pod) && shard.read_back.as_ref().is_some_and(|read| read.lost == 0) {
+            if observation.topology == Topology::Independent
+                && !was_hit(&shard.pod)
+                && shard.read_back.as_ref().is_some_and(|read| read.lost == 0)
+            {
                 // It ran on another node, so the event says nothing about it.
                 self.acknowledged -= shard.acknowledged;
                 continue;
@@ -167,10 +176,13 @@ impl Checked {
             let fate = match &shard.read_back {
                 None => Fate::NeverStarts,
                 Some(read) if read.lost > 0 => {
-                    let had_copy = event.spec().needs == Needs::Replicas || observation.before.view.replicas().any(|(replica, _)| !was_hit(&replica.pod));
-                    let replicated = (observation.promises_failover() && had_copy).then(|| "a replica had the data and could take over".to_owned());
+                    let had_copy = event.spec().needs == Needs::Replicas
+                        || observation.before.view.replicas().any(|(replica, _)| !was_hit(&replica.pod));
+                    let replicated =
+                        (observation.promises_failover() && had_copy).then(|| "a replica had the data and could take over".to_owned());
                     let promise = shard.persistence.promise(event).or(replicated);
-                    let text = promise.as_ref().map_or_else(|| read.summary.clone(), |promise| format!("{promise}, and yet: {}", read.summary));
+                    let text =
+                        promise.as_ref().map_or_else(|| read.summary.clone(), |promise| format!("{promise}, and yet: {}", read.summary));
                     self.report(SymptomKind::Lost { shard: index }, promise.is_some(), text);
                     self.lost += read.lost;
                     Fate::Loses
@@ -220,7 +232,8 @@ impl Observation {
         let before = self.views.iter().rfind(|view| view.at_ms <= fault.at_ms)?;
         let end = self.views.iter().chain(self.after.as_ref().map(|after| &after.view)).rfind(|view| view.at_ms <= window.end)?;
         let (old, _) = before.masters().find(|(member, _)| member.pod == fault.master)?;
-        let successor = end.masters().map(|(member, _)| member).find(|member| before.replicas_of(old).any(|(replica, _)| replica.pod == member.pod));
+        let successor =
+            end.masters().map(|(member, _)| member).find(|member| before.replicas_of(old).any(|(replica, _)| replica.pod == member.pod));
         let new_master = match &fault.election {
             Some(election) => election.promoted.clone(),
             None => Some(successor?.pod.clone()),
@@ -230,7 +243,13 @@ impl Observation {
             old_master: old.pod.clone(),
             new_master,
             down_ms: self.outage(index),
-            lost: self.shards.iter().flat_map(|shard| self.losses(shard)).filter(|(fault, _)| *fault == index).map(|(_, lost)| lost.count).sum(),
+            lost: self
+                .shards
+                .iter()
+                .flat_map(|shard| self.losses(shard))
+                .filter(|(fault, _)| *fault == index)
+                .map(|(_, lost)| lost.count)
+                .sum(),
             two_masters: self.had_two_masters(index),
             rejoined: successor.is_some_and(|new| end.replicas_of(new).count() >= before.replicas_of(old).count()),
         })

@@ -33,7 +33,9 @@ fn stretches() -> impl Strategy<Value = Vec<(WriteOutcome, u64)>> {
 
 fn is_green(observation: &Observation) -> bool {
     let checked = check(observation);
-    checked.fate <= Fate::Waits && checked.undecided.is_none() && checked.symptoms.iter().all(|symptom| symptom.severity == Severity::Warning)
+    checked.fate <= Fate::Waits
+        && checked.undecided.is_none()
+        && checked.symptoms.iter().all(|symptom| symptom.severity == Severity::Warning)
 }
 
 fn problem(kind: ProblemKind) -> Problem {

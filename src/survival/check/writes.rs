@@ -32,7 +32,9 @@ impl Observation {
                     failed = true;
                     continue;
                 }
-                if let Some(previous) = previous.filter(|previous| (failed || previous.server != writes.server) && window.contains(&writes.from_ms)) {
+                if let Some(previous) =
+                    previous.filter(|previous| (failed || previous.server != writes.server) && window.contains(&writes.from_ms))
+                {
                     total += writes.from_ms.saturating_sub(previous.until_ms);
                 }
                 (previous, failed) = (Some(writes), false);
@@ -56,7 +58,9 @@ impl Observation {
     fn overlaps(&self, event: Event, fault: usize) -> bool {
         let is_replaced_at_once = self.workload.starts_with("Deployment ") && event.spec().destroys == Destroys::Pod;
         let is_single = matches!(self.topology, Topology::Standalone | Topology::Independent);
-        self.had_two_masters(fault) || event.spec().destroys == Destroys::Nothing || is_single && is_replaced_at_once && event.spec().graceful
+        self.had_two_masters(fault)
+            || event.spec().destroys == Destroys::Nothing
+            || is_single && is_replaced_at_once && event.spec().graceful
     }
 
     /// What the settings allow, the tightest first.
@@ -66,7 +70,9 @@ impl Observation {
         let fsync = shard.config.get("appendfsync").map_or("everysec", String::as_str);
         let has_replicas = self.before.view.replicas().next().is_some();
         let mut allowances = Vec::from_iter(match (has_replicas, overlaps) {
-            (true, true) if self.topology == Topology::Cluster => Some(allow("cluster-node-timeout", 2 * number("cluster-node-timeout", 15_000) + LAG_MS, false)),
+            (true, true) if self.topology == Topology::Cluster => {
+                Some(allow("cluster-node-timeout", 2 * number("cluster-node-timeout", 15_000) + LAG_MS, false))
+            }
             (true, true) if number("min-replicas-to-write", 0) > 0 && number("min-replicas-max-lag", 10) > 0 => {
                 // A master that is not isolated keeps its replicas until the Sentinels take them away.
                 let demotion_ms = if event.spec().destroys == Destroys::Nothing { 0 } else { DEMOTION_MS };
@@ -76,9 +82,13 @@ impl Observation {
             (true, false) => Some(allow("asynchronous replication", LAG_MS, false)),
             (false, true) => Some(allow("the overlap of two pods", LAG_MS, true)),
             (false, false) if event.spec().graceful => None,
-            (false, false) if shard.persistence.append_only && fsync != "always" => Some(allow(&format!("appendfsync {fsync}"), LAG_MS, false)),
+            (false, false) if shard.persistence.append_only && fsync != "always" => {
+                Some(allow(&format!("appendfsync {fsync}"), LAG_MS, false))
+            }
             // A forced deletion does not wait for the old process.
-            (false, false) => (event.spec().destroys == Destroys::Pod && !event.spec().disruptive).then(|| allow("a forced deletion", LAG_MS, false)),
+            (false, false) => {
+                (event.spec().destroys == Destroys::Pod && !event.spec().disruptive).then(|| allow("a forced deletion", LAG_MS, false))
+            }
         });
         if shard.persistence.promise(event).is_none() {
             allowances.push(allow("its persistence", u64::MAX, true));

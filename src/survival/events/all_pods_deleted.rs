@@ -1,8 +1,10 @@
 //! The event `all-pods-deleted`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::fault::Deletion;
+use crate::{
+    fault::Deletion,
+    survival::{Result, run::Run},
+};
 
 pub(super) const SPEC: Spec = Spec {
     name: "all-pods-deleted",

@@ -1,8 +1,10 @@
 //! The event `container-terminated`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::fault;
+use crate::{
+    fault,
+    survival::{Result, run::Run},
+};
 
 pub(super) const SPEC: Spec = Spec {
     name: "container-terminated",

@@ -1,10 +1,11 @@
 //! The event `failover`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::fault::{self, Deletion};
-use crate::target::{Capability, TargetError};
-use crate::survival::view::Member;
+use crate::{
+    fault::{self, Deletion},
+    survival::{Result, run::Run, view::Member},
+    target::{Capability, TargetError},
+};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Node;
 use serde::Deserialize as _;

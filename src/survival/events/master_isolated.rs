@@ -1,10 +1,11 @@
 //! The event `master-isolated`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::target::{Capability, Link, Loss};
-use crate::survival::{Error, view::View};
-use crate::wait::Poll;
+use crate::{
+    survival::{Error, Result, run::Run, view::View},
+    target::{Capability, Link, Loss},
+    wait::Poll,
+};
 use std::collections::BTreeSet;
 
 pub(super) const SPEC: Spec = Spec {
@@ -21,7 +22,8 @@ pub(super) const SPEC: Spec = Spec {
 async fn inject(run: &Run) -> Result {
     run.target().capability(Capability::Partition).await?;
     let (master, before) = (run.master(), run.view());
-    let peers: BTreeSet<_> = before.members.iter().filter(|member| member.uid != master.uid).map(|member| run.deployment.key(member)).collect();
+    let peers: BTreeSet<_> =
+        before.members.iter().filter(|member| member.uid != master.uid).map(|member| run.deployment.key(member)).collect();
     let links: Vec<Link> = peers.iter().flat_map(|peer| Link::both(&run.deployment.key(&master), peer)).collect();
     if links.is_empty() {
         return run.skip(format!("all servers run in the pod {}", master.pod));

@@ -1,9 +1,10 @@
 //! The event `node-drained`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::fault::{self, FaultError};
-use crate::survival::Error;
+use crate::{
+    fault::{self, FaultError},
+    survival::{Error, Result, run::Run},
+};
 use std::time::Duration;
 
 pub(super) const SPEC: Spec = Spec {
@@ -24,7 +25,9 @@ async fn inject(run: &Run) -> Result {
     match run.during(fault::drain_node(run.target(), &node, limit)).await {
         Err(Error::Fault(FaultError::Kept(reason))) => run.skip(format!("its node cannot be drained: {reason}"))?,
         Err(error) => return Err(error),
-        Ok(()) if run.plan.redis.server.id.workload.kind == "DaemonSet" => run.skip("a drain leaves the pods of a DaemonSet running".into())?,
+        Ok(()) if run.plan.redis.server.id.workload.kind == "DaemonSet" => {
+            run.skip("a drain leaves the pods of a DaemonSet running".into())?
+        }
         Ok(()) => run.await_rescheduling().await?,
     }
     Ok(fault::uncordon_node(run.target(), &node).await?)

@@ -1,8 +1,10 @@
 //! The event `node-rebooted`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::fault::{self, NODE_MONITOR};
+use crate::{
+    fault::{self, NODE_MONITOR},
+    survival::{Result, run::Run},
+};
 
 pub(super) const SPEC: Spec = Spec {
     name: "node-rebooted",

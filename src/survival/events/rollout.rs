@@ -1,10 +1,11 @@
 //! The event `rollout`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
-use crate::fault::{self, Deletion};
-use crate::wait::Poll;
-use crate::survival::view::Member;
+use crate::{
+    fault::{self, Deletion},
+    survival::{Result, run::Run, view::Member},
+    wait::Poll,
+};
 
 pub(super) const SPEC: Spec = Spec {
     name: "rollout",
@@ -47,7 +48,8 @@ async fn inject(run: &Run) -> Result {
         let warnings = if all_serve && new.iter().any(|member| !member.answers()) { run.warnings().await? } else { Vec::new() };
         let until = progress.advanced_ms + run.timeouts.start();
         let is_moving = left.iter().any(|member| member.terminating);
-        let stuck = new.iter().find(|member| !is_moving && !member.answers() && progress.member_deadline(member, &run.timeouts) < view.at_ms);
+        let stuck =
+            new.iter().find(|member| !is_moving && !member.answers() && progress.member_deadline(member, &run.timeouts) < view.at_ms);
         let reason = match (warnings.into_iter().find(|warning| warning.message.contains("Multi-Attach")), stuck) {
             (Some(warning), _) => warning.message,
             (None, Some(member)) => member.to_string(),

@@ -141,7 +141,9 @@ impl Run {
                 Fate::Refused { reason } | Fate::Unknown { reason } => (WriteOutcome::Failed(reason.clone()), None),
             };
             match groups.last_mut() {
-                Some(last) if last.server.as_deref() == server && std::mem::discriminant(&last.outcome) == std::mem::discriminant(&outcome) => {
+                Some(last)
+                    if last.server.as_deref() == server && std::mem::discriminant(&last.outcome) == std::mem::discriminant(&outcome) =>
+                {
                     (last.until_ms, last.count, last.outcome) = (at_ms.max(last.until_ms), last.count + 1, outcome);
                 }
                 _ => groups.push(Writes { from_ms: at_ms, until_ms: at_ms, count: 1, outcome, server: server.map(Into::into) }),

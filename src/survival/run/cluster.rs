@@ -36,7 +36,8 @@ impl Run {
             let nodes = view.redis().filter(|(member, redis)| !redis.cluster.is_empty() && self.deployment.servers[0].runs(member));
             nodes.map(|(member, _)| member.clone()).collect()
         };
-        let has_slots = |view: &View| own(view).iter().filter_map(Member::redis).flat_map(|redis| &redis.cluster).any(|node| !node.slots.is_empty());
+        let has_slots =
+            |view: &View| own(view).iter().filter_map(Member::redis).flat_map(|redis| &redis.cluster).any(|node| !node.slots.is_empty());
         if own(&started.view).is_empty() {
             return Ok(false);
         }
@@ -73,7 +74,8 @@ impl Run {
         let (target, namespace) = (&self.deployment.target, job.namespace().to_owned());
         let pods = target.list("Pod", Some(&namespace)).await?;
         let pod = pods.iter().rfind(|pod| is_of(pod, &job.key())).map(|pod| json::text(pod, "/metadata/name").to_owned());
-        let container = Workload::of(job).and_then(|job| job.containers().find(|container| !container.init).map(|main| main.name().to_owned()));
+        let container =
+            Workload::of(job).and_then(|job| job.containers().find(|container| !container.init).map(|main| main.name().to_owned()));
         let Some((pod, container)) = pod.zip(container) else { return Ok(Log::default()) };
         Ok(super::logs::read(target.as_ref(), &ContainerRef { namespace, pod, container }, false).await)
     }

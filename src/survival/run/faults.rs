@@ -88,8 +88,7 @@ impl Run {
         let (mut since, mut until) = (began, 0);
         let election = self.watch(async |view| {
             let masters = || view.masters().map(|(member, _)| member);
-            let is_elected = |member: &&Member| candidates.contains(&&member.uid) && (before.topology() != Topology::Sentinel || view.votes(member) > 0);
-            let promoted = masters().find(is_elected).map(|member| member.pod.clone());
+            let promoted = view.successors(&old.pod).find(|member| candidates.contains(&&member.uid)).map(|member| member.pod.clone());
             if promoted.is_none() && masters().any(|member| member.pod == old.pod && member.run_id != old.run_id) {
                 return Ok(Poll::Ready(None));
             }

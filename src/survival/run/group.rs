@@ -24,7 +24,8 @@ fn may_replicate(redis: &roles::Redis) -> bool {
 pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r roles::Server, bool)> {
     let namespace = &redis.server.id.workload.namespace;
     let is_near = |server: &roles::Server| {
-        server.id.workload.namespace == *namespace || configured_masters(server).any(|host| host.split('.').skip(1).any(|label| label == namespace))
+        server.id.workload.namespace == *namespace
+            || configured_masters(server).any(|host| host.split('.').skip(1).any(|label| label == namespace))
     };
     let follows = |server: &roles::Server| configured_masters(&redis.server).any(|host| is_behind(server, host));
     let others = roles.redis.iter().filter(|other| other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis)));
@@ -82,7 +83,8 @@ pub(super) fn timeouts(plan: &Plan) -> Timeouts {
         for container in &pod.containers {
             let startup = container.startup_probe.iter().map(|probe| (probe, or(probe.failure_threshold, 3)));
             let readiness = container.readiness_probe.iter().map(|probe| (probe, or(probe.success_threshold, 1)));
-            let seconds = startup.chain(readiness).map(|(probe, rounds)| or(probe.initial_delay_seconds, 0) + or(probe.period_seconds, 10) * rounds);
+            let seconds =
+                startup.chain(readiness).map(|(probe, rounds)| or(probe.initial_delay_seconds, 0) + or(probe.period_seconds, 10) * rounds);
             timeouts.probes = timeouts.probes.max((seconds.sum::<u64>() + min_ready).saturating_mul(1000));
         }
         timeouts.grace = timeouts.grace.max(pod.termination_grace_period_seconds.map_or(30, i64::unsigned_abs).min(86_400) * 1000);
@@ -122,7 +124,8 @@ impl Run {
 
     /// The Sentinels, replicas and proxies whose image is not available, each with workload, container and image.
     pub(super) fn left_out(&self) -> Vec<(String, String, String)> {
-        let peers = peers(&self.plan.roles, &self.plan.redis).into_iter().filter(|(server, is_sentinel)| *is_sentinel || self.replicates(server));
+        let peers =
+            peers(&self.plan.roles, &self.plan.redis).into_iter().filter(|(server, is_sentinel)| *is_sentinel || self.replicates(server));
         let parts = peers.map(|(server, _)| server.id.clone()).chain(self.proxies().into_iter().map(|proxy| proxy.id));
         parts.filter_map(|id| Some((id.workload.to_string(), id.name.clone(), self.plan.missing_image(&id)?.to_owned()))).collect()
     }
@@ -135,13 +138,16 @@ impl Run {
     pub(super) fn drop_unrelated(&mut self) -> Result {
         let (view, all) = (self.view(), self.deployment.servers.clone());
         let (mut own, mut rest): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|server| server.role.id == self.plan.redis.server.id);
-        let is_linked = |server: &Server, own: &Server| depends_on(server, own, &view) || !own.is_sentinel && depends_on(own, server, &view);
+        let is_linked =
+            |server: &Server, own: &Server| depends_on(server, own, &view) || !own.is_sentinel && depends_on(own, server, &view);
         while let Some(next) = rest.iter().position(|server| own.iter().any(|own| is_linked(server, own))) {
             own.push(rest.remove(next));
         }
         let is_orphan = |server: &Server| !all.iter().any(|other| depends_on(server, other, &view));
         let has_master = |server: &Server| view.masters().any(|(member, _)| server.runs(member));
-        if let Some((_, replica)) = view.replicas().find(|(member, _)| own[0].runs(member)).filter(|_| !has_master(&own[0]) && is_orphan(&own[0])) {
+        if let Some((_, replica)) =
+            view.replicas().find(|(member, _)| own[0].runs(member)).filter(|_| !has_master(&own[0]) && is_orphan(&own[0]))
+        {
             let (workload, host) = (&own[0].role.id.workload, replica.follows.as_deref().unwrap_or_default());
             return Err(Error::Untested(format!("no pod takes writes: {workload} follows {host}, which is not in these manifests")));
         }
@@ -152,7 +158,7 @@ impl Run {
         if pods > 1 || is_only_master {
             own.extend(rest.into_iter().filter(|server| follows(server) && is_orphan(server) && !has_master(server)));
         }
-        let members = view.members.into_iter().filter(|member| own.iter().any(|server| server.runs(member))).collect();
+        let members = view.members.iter().filter(|member| own.iter().any(|server| server.runs(member))).cloned().collect();
         let view = View { members, at_ms: view.at_ms };
         let monitors = view.monitors().filter(|(_, monitor)| view.members.iter().any(|member| monitor.names(member)));
         if view.topology() == Topology::Sentinel {

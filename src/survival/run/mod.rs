@@ -126,7 +126,10 @@ impl Run {
         let pod = before.view.members.first().map(|member| &member.uid);
         match (event.spec().needs, before.problems.first()) {
             (Needs::Any, _) => None,
-            _ if peers(&self.plan.roles, &self.plan.redis).iter().any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) => {
+            _ if peers(&self.plan.roles, &self.plan.redis)
+                .iter()
+                .any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) =>
+            {
                 Some("the Sentinels' image is not available".into())
             }
             (_, Some(_)) => Some("the deployment is not healthy to begin with".into()),
@@ -165,6 +168,10 @@ impl Run {
             let remedy = "check its scheduler and its volume provisioner";
             return Err(Error::Undecided(format!("the cluster did not schedule {} and gave no reason: {remedy}", member.pod)));
         }
+        let is_locked_out = |why: &String| ["WRONGPASS", "NOAUTH", "certificate"].iter().any(|word| why.contains(word));
+        if let Some(member) = view.members.iter().find(|member| matches!(&member.state, State::Silent(why) if is_locked_out(why))) {
+            return Err(Error::Untested(format!("the login of one pod does not work for all: {member}")));
+        }
         let tilt = observation.views.iter().chain([&view]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
         let tilt = tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod));
         (observation.logs, observation.warnings, observation.stall) = (logs, warnings, self.heartbeat.stall().or(tilt));
@@ -181,8 +188,12 @@ impl Run {
             !known.iter().any(|old| {
                 // Between two crashes a container is merely not ready.
                 let is_alike = old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
-                let was_up = || self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container);
-                is_alike && (&old.workload, &old.container) == (&problem.workload, &problem.container) && !(problem.kind.is_of_a_pod() && was_up())
+                let was_up = || {
+                    self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container)
+                };
+                is_alike
+                    && (&old.workload, &old.container) == (&problem.workload, &problem.container)
+                    && !(problem.kind.is_of_a_pod() && was_up())
             })
         };
         let after = self.settle(&mut self.progress(), if known.is_empty() { steady_ms } else { 0 }, is_new).await?;

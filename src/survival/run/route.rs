@@ -48,7 +48,10 @@ fn is_for_readers(name: &str) -> bool {
 }
 
 fn through(login: &Endpoint, service: &ServicePort) -> Endpoint {
-    login.at(format!("{}.{}.svc.cluster.local", service.key.name, service.key.namespace), if service.headless { login.port } else { service.port })
+    login.at(
+        format!("{}.{}.svc.cluster.local", service.key.name, service.key.namespace),
+        if service.headless { login.port } else { service.port },
+    )
 }
 
 impl Run {
@@ -136,8 +139,13 @@ impl Run {
                 && !address.variable.to_lowercase().contains("sentinel")
         };
         let mut applications = self.plan.roles.clients.iter().filter(|client| {
-            let is_infrastructure = servers.iter().map(|server| &server.role.id).chain(proxies.iter().map(|proxy| &proxy.id)).any(|id| id.workload == client.id.workload);
-            let mut writing = client.addresses.iter().filter(|address| !is_for_readers(&address.variable) && !is_elsewhere(address)).peekable();
+            let is_infrastructure = servers
+                .iter()
+                .map(|server| &server.role.id)
+                .chain(proxies.iter().map(|proxy| &proxy.id))
+                .any(|id| id.workload == client.id.workload);
+            let mut writing =
+                client.addresses.iter().filter(|address| !is_for_readers(&address.variable) && !is_elsewhere(address)).peekable();
             !client.ends && !is_infrastructure && writing.peek().is_some() && writing.all(is_the_service)
         });
         applications.next().map(|client| client.id.workload.to_string())
@@ -146,10 +154,14 @@ impl Run {
     /// Records whether the Services that are meant for writers lead to replicas.
     pub(super) async fn sample_services(&self, view: &View) -> Result {
         let (topology, after_fault) = (view.topology(), self.has_faults());
-        let Some(master) = view.master(None).filter(|_| matches!(topology, Topology::Replicated | Topology::Sentinel)) else { return Ok(()) };
+        let Some(master) = view.master(None).filter(|_| matches!(topology, Topology::Replicated | Topology::Sentinel)) else {
+            return Ok(());
+        };
         let key = format!("{}{NOBODYS}", self.deployment.server(master)?.access.key_prefix());
         let services = self.services().await?;
-        let is_only_way = topology == Topology::Replicated && self.proxies().is_empty() && services.iter().filter(|service| !service.headless).count() == 1;
+        let is_only_way = topology == Topology::Replicated
+            && self.proxies().is_empty()
+            && services.iter().filter(|service| !service.headless).count() == 1;
         for service in services.iter().filter(|service| !is_for_readers(&service.key.name)) {
             let application = self.application_of(service);
             if application.is_none() && (service.headless || !is_only_way) {
@@ -157,13 +169,15 @@ impl Run {
             }
             let login = self.deployment.endpoint(master)?;
             // The name of a headless Service resolves to all its pods, and a client may pick any.
-            let is_behind = |member: &Member| member.ready && self.deployment.server(member).is_ok_and(|server| server.role.services.contains(service));
+            let is_behind =
+                |member: &Member| member.ready && self.deployment.server(member).is_ok_and(|server| server.role.services.contains(service));
             let pods = view.redis().filter(|(member, _)| service.headless && is_behind(member));
             let mut endpoints: Vec<Endpoint> = pods.map(|(member, _)| login.at(&member.ip, login.port)).collect();
             if endpoints.is_empty() {
                 endpoints = vec![through(&login, service); CONNECTIONS];
             }
-            let mut sample = ServiceSample { service: service.key.name.clone(), application, after_fault, connections: endpoints.len(), read_only: 0 };
+            let mut sample =
+                ServiceSample { service: service.key.name.clone(), application, after_fault, connections: endpoints.len(), read_only: 0 };
             for endpoint in &endpoints {
                 let reply = self.deployment.client.command_within(endpoint, &["SET", &key, "", "XX"], LIMITS).await?;
                 sample.read_only += usize::from(matches!(reply.answer, Answer::Refused(why) if why.starts_with("READONLY")));

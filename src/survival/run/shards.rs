@@ -42,7 +42,15 @@ impl Run {
                 slot = Some(slot_of(&prefix));
             }
             let shard = self.describe(master).await?;
-            let number = |name: &str, default| shard.config.get(name).cloned().or_else(|| self.declared(master, name)).and_then(|value| value.parse().ok()).unwrap_or(default);
+            let number = |name: &str, default| {
+                shard
+                    .config
+                    .get(name)
+                    .cloned()
+                    .or_else(|| self.declared(master, name))
+                    .and_then(|value| value.parse().ok())
+                    .unwrap_or(default)
+            };
             let down_after = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max().unwrap_or(0);
             let detection = if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
             (self.timeouts.detection, self.timeouts.replication) = (detection, number("repl-timeout", 60) * 1000);
@@ -67,8 +75,10 @@ impl Run {
 
     async fn describe(&self, master: &Member) -> Result<Shard> {
         let (client, endpoint) = (&self.deployment.client, self.deployment.endpoint(master)?);
-        let mut config: BTreeMap<String, String> = replies::pairs(replies::items(&client.command(&endpoint, &["CONFIG", "GET", "*"]).await?));
-        for (_, value) in config.iter_mut().filter(|(name, value)| (name.ends_with("pass") || name.ends_with("auth")) && !value.is_empty()) {
+        let mut config: BTreeMap<String, String> =
+            replies::pairs(replies::items(&client.command(&endpoint, &["CONFIG", "GET", "*"]).await?));
+        for (_, value) in config.iter_mut().filter(|(name, value)| (name.ends_with("pass") || name.ends_with("auth")) && !value.is_empty())
+        {
             self.plan.redactor.secret(value.as_bytes());
             *value = "set".into();
         }
@@ -95,10 +105,14 @@ impl Run {
         taken.extend(shards.iter().map(|shard| shard.master.pod.clone()));
         let master_of = |shard: &mut LiveShard| {
             let masters = || view.masters().map(|(member, _)| member);
-            let is_named = |member: &&Member| view.monitors().any(|(_, monitor)| Some(&monitor.name) == shard.monitor.as_ref() && monitor.names(member));
+            let is_named = |member: &&Member| {
+                view.monitors().any(|(_, monitor)| Some(&monitor.name) == shard.monitor.as_ref() && monitor.names(member))
+            };
             let master = if shard.slot.is_some() || self.expected.masters == Some(1) {
                 view.master(shard.slot)
-            } else if let Some(named) = masters().filter(is_named).max_by_key(|member| view.votes(member)).filter(|_| self.deployment.monitored.len() > 1) {
+            } else if let Some(named) =
+                masters().filter(is_named).max_by_key(|member| view.votes(member)).filter(|_| self.deployment.monitored.len() > 1)
+            {
                 Some(named)
             } else if view.members.iter().any(|member| member.pod == shard.master.pod) {
                 masters().find(|member| member.pod == shard.master.pod)
@@ -113,14 +127,14 @@ impl Run {
         shards.iter_mut().map(master_of).collect()
     }
 
-
     /// Writes strings and streams to each master, and waits until its replicas and its append-only file have them.
     pub(crate) async fn write(&self) -> Result<Ledger> {
         let (client, mut all) = (&self.deployment.client, Ledger::default());
         for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
             let (endpoint, keys) = (self.deployment.endpoint(&master)?, format!("{}{{}}", self.shards.borrow()[index].prefix));
-            let workload = Workload { places: vec![Place::new(0, keys)], kind: Kind::Mixed, limits: Limits::PATIENT, ..Workload::default() };
+            let workload =
+                Workload { places: vec![Place::new(0, keys)], kind: Kind::Mixed, limits: Limits::PATIENT, ..Workload::default() };
             let ledger = client.write(&endpoint, workload.count(WRITES)).await?.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;
@@ -137,7 +151,9 @@ impl Run {
                 match (is_flushed && is_copied, view.at_ms < until) {
                     (true, _) => Ok(Poll::Ready(())),
                     (false, true) => Ok(self.awaiting("the writes to reach the replicas and the append-only file", until)),
-                    (false, false) => Err(Error::Undecided(format!("{} did not pass the writes on to its disk and replicas: {view}", master.pod))),
+                    (false, false) => {
+                        Err(Error::Undecided(format!("{} did not pass the writes on to its disk and replicas: {view}", master.pod)))
+                    }
                 }
             })
             .await?;
@@ -172,7 +188,8 @@ impl Run {
         let ledgers = self.stop_clients().await?;
         for (index, (master, during)) in self.masters(&self.view()).into_iter().zip(ledgers).enumerate() {
             let before = self.shards.borrow()[index].before.clone();
-            let is_readable = |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
+            let is_readable =
+                |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
             let mut missed = Vec::new();
             if let Some(master) = master.filter(is_readable) {
                 let endpoint = self.deployment.endpoint(&master)?;

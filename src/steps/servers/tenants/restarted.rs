@@ -90,7 +90,7 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
     for server in world.servers(&server).await? {
         let container = world.stage.server_container(&server).await?;
         world.a_fault_begins(&format!("{container} is restarted"));
-        world.end_as_the_kubelet_does(&container).await?;
+        crate::fault::terminate_container(world.stage.target().await?.as_ref(), &container, world.stage.grace()?).await?;
     }
     Ok(())
 }

@@ -1,0 +1,39 @@
+//! The manifests start cluster nodes and do not join them.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::result::SymptomKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "cluster-not-formed",
+    explanation: "Cluster nodes refuse all writes until they are joined and have slots. The run does that itself and tests the result. \
+        It is an error if a Job that should have done it ran without success.",
+    fix: "Run `redis-cli --cluster create` once, by hand or in a Job that waits until every pod answers.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    (context.symptom.kind == SymptomKind::ClusterNotFormed).then_some(())?;
+    let view = &context.observation.before.view;
+    let formed = format!(
+        "the run formed it as an administrator would, with {} masters and {} replicas",
+        view.masters().count(),
+        view.replicas().count()
+    );
+    let Some((name, log)) = &context.observation.failed_job else {
+        return Some(
+            context.explain(format!("Nothing that ran here forms the cluster, so {formed}")).at(context.setting("cluster-enabled")),
+        );
+    };
+    let job = context.facts.set.of_kind("Job").find(|job| job.name() == name)?;
+    let is_error = |line: &&String| ["ERR", "Could not", "Invalid", "not found"].iter().any(|word| line.contains(word));
+    let line = log.lines.iter().rfind(is_error).or(log.lines.last()).map(String::as_str);
+    Some(
+        context
+            .explain(format!("Job {name} did not form the cluster, so {formed}"))
+            .about(job, "/spec/template/spec/containers/0/command")
+            .quote(line),
+    )
+}
