@@ -144,3 +144,60 @@ fn a_tool_that_a_stand_in_lacks_is_not_blamed_on_the_manifests(#[case] script: &
     assert_eq!((fates(&report)[0].1.as_str(), exit), (fate, Some(code)), "{report:#}");
     assert_eq!(report.to_string().contains("no-such-tool: not found, at redis.yaml:9"), fate == "not-tried", "{report:#}");
 }
+
+#[rstest]
+#[case::a_single_redis("control-single", "EVENTS-1", &["passed"; 8])]
+#[case::a_cluster_that_cannot_survive_new_addresses("cluster-six", "EVENTS-2", &["passed", "passed", "failed"])]
+#[case::sentinels_behind_a_proxy("haproxy", "EVENTS-2", &["passed"; 3])]
+#[case::events_that_cannot_happen("control-single", "EVENTS-2", &["skipped"; 3])]
+fn every_event_works_in_a_feature_of_the_user(#[case] set: &str, #[case] guarantee: &str, #[case] expected: &[&str]) {
+    let (folder, root) = (tempfile::tempdir().expect("a folder"), env!("CARGO_MANIFEST_DIR"));
+    let config = format!("systems: {{own: {{features: {root}/tests/survival/events.feature, manifests: {root}/fixtures/survival/{set}}}}}");
+    fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
+    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let output = program.args(["verify", "own", "--guarantee", guarantee, "--format", "json"]).current_dir(folder.path()).output();
+    let report: Value = serde_json::from_slice(&output.expect("the program").stdout).expect("a report");
+    let scenarios = report["guarantees"][0]["scenarios"].as_array().expect("scenarios");
+    let outcomes: Vec<_> = scenarios.iter().filter_map(|scenario| scenario["outcome"].as_str()).collect();
+    assert_eq!(
+        outcomes,
+        expected,
+        "{:#?}",
+        scenarios.iter().map(|scenario| (&scenario["message"], &scenario["reason"])).collect::<Vec<_>>()
+    );
+}
+
+#[rstest]
+#[case::a_failover_of_a_single_redis("", "", "failover", "is a single Redis")]
+#[case::too_many_pods("  selector:", "  replicas: 5000\n  selector:", "pod-deleted", "asks for 5000 pods (redis.yaml:5")]
+#[case::only_sentinels(AOF, "redis-sentinel, /data/sentinel.conf", "failover", "only Sentinels")]
+#[case::a_master_in_no_file(AOF, "--replicaof, elsewhere, '6379'", "pod-deleted", "follows elsewhere")]
+fn what_cannot_be_tested_is_not_tried_with_a_reason(#[case] from: &str, #[case] to: &str, #[case] event: &str, #[case] reason: &str) {
+    let (report, exit) = verify(&deployment(AOF, EMPTY, "/data").replacen(from, to, 1), &["--event", event]);
+    assert_eq!((fates(&report)[0].1.as_str(), exit), ("not-tried", Some(4)), "{report:#}");
+    assert!(report["survival"][0]["results"][event]["reason"].as_str().is_some_and(|text| text.contains(reason)), "{report:#}");
+}
+
+#[rstest]
+#[case::its_defaults("default", "default: {memory: 256Mi}", "keeps")]
+#[case::a_limit_that_refuses_the_pod("default", "max: {memory: 1Mi}", "never-starts")]
+#[case::another_namespace("other", "max: {memory: 1Mi}", "keeps")]
+fn a_limit_range_is_applied(#[case] namespace: &str, #[case] limit: &str, #[case] fate: &str) {
+    let range = format!(
+        "{{apiVersion: v1, kind: LimitRange, metadata: {{name: l, namespace: {namespace}}}, spec: {{limits: [{{type: Container, {limit}}}]}}}}"
+    );
+    let redis = deployment(AOF, EMPTY, "/data").replace("image:", "resources: {requests: {memory: 64Mi}}\n        image:");
+    let (report, _) = verify(&format!("{redis}---\n{range}"), &["--event", "container-killed"]);
+    assert_eq!(fates(&report)[0].1, fate, "{report:#}");
+}
+
+#[rstest]
+#[case("pod-deleted", "--max-outage=1ms", Some("outage-too-long"))]
+#[case("pod-deleted", "--max-outage=60s", None)]
+#[case("pod-deleted", "--max-loss=1s", Some("loss-too-large"))]
+#[case("container-killed", "--max-loss=3s", None)]
+fn a_limit_that_is_exceeded_is_an_error(#[case] event: &str, #[case] limit: &str, #[case] error: Option<&str>) {
+    let (report, exit) = verify(&deployment(AOF, EMPTY, "/data"), &["--event", event, limit]);
+    let found = report["findings"].as_array().into_iter().flatten().find(|finding| finding["severity"] == "error");
+    assert_eq!((found.and_then(|finding| finding["id"].as_str()), exit), (error, Some(i32::from(error.is_some()))), "{report:#}");
+}

@@ -115,7 +115,7 @@ fn failover(failover: &Failover) -> String {
         Some(format!("{} took over", new_master.as_deref().unwrap_or("no replica"))),
         Some(failover.down_ms.map_or_else(|| "clients stayed down".into(), down)),
         Some(format!("{} lost", plural(failover.lost, "write"))),
-        Some(if failover.two_masters { "TWO MASTERS took writes" } else { "never two masters" }.into()),
+        Some(if failover.two_masters { "TWO MASTERS were writable" } else { "never two masters" }.into()),
         new_master.as_ref().map(|_| format!("{old_master} {rejoined}")),
     ];
     format!("{fault}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join(", "))

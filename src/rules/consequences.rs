@@ -59,7 +59,8 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>) -> bool {
     }
     let no_single_master =
         root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]) || redis_down && effect.view().masters().next().is_none();
-    let lacks_replica = redis_down || cause.kind == Kind::ReplicaNotSynced;
+    let holds_up_redis = sentinel_down && waits_for_a_pod(root) && cause.workload == problem.workload;
+    let lacks_replica = redis_down || holds_up_redis || cause.kind == Kind::ReplicaNotSynced;
     match problem.kind {
         Kind::Crash | Kind::Protected | Kind::Unschedulable | Kind::SeveralMasters | Kind::SentinelTilt => false,
         Kind::MissingPod => cause.workload == problem.workload && cause.kind <= Kind::NotReady && waits_for_a_pod(effect),

@@ -7,6 +7,8 @@ mod explanation;
 mod facts;
 mod logs;
 #[cfg(test)]
+mod recorded;
+#[cfg(test)]
 mod tests;
 
 use crate::{

@@ -244,7 +244,7 @@ impl World {
     /// Holds the ledger against what Redis has now.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
         let ledger = self.data.ledger(self.stage.evidence()).await?;
-        let comparison = match self.trial.run() {
+        let comparison = match self.trial.recovered().await? {
             Some(run) => run.compare(&ledger).await?,
             None => {
                 let endpoint = self.present_master().await?;

@@ -73,15 +73,25 @@ pub(super) struct Progress {
     pub(super) advanced_ms: u64,
     /// The restarts of each container when another one last came up. A crash before that may have been for want of it.
     restarts: BTreeMap<(String, String), u64>,
+    came_up_ms: Option<u64>,
+    /// How long the name of a pod that has come up may still fail to resolve.
+    dns_ms: u64,
     /// How many more restarts prove a crash loop.
     crashes: u64,
-    roles: Vec<(Option<String>, Option<String>)>,
+    /// Each Redis' `run_id`, master and replication id.
+    roles: Vec<(Option<String>, Option<String>, String)>,
     changes: usize,
     /// When a process or a role last changed.
     pub(super) changed_ms: u64,
 }
 
 impl Progress {
+    /// For the wait after the manifests were applied.
+    pub(super) fn at_start(timeouts: &Timeouts) -> Self {
+        // CoreDNS caches a missing name for 30 s. Only a target with that much slack has such a cache.
+        Self { dns_ms: if timeouts.slack >= 30_000 { 30_000 } else { 1000 }, ..Self::default() }
+    }
+
     /// For the wait after a fault. The fault itself causes one restart.
     pub(super) fn since(before: &View, now_ms: u64) -> Self {
         let mut progress = Self { advanced_ms: now_ms, changed_ms: now_ms, crashes: 1, ..Self::default() };
@@ -97,12 +107,14 @@ impl Progress {
         for member in &view.members {
             if self.milestones.insert((member.uid.clone(), member.container.clone(), member.answers(), member.answers() && member.ready)) {
                 self.advanced_ms = view.at_ms;
-                if member.answers() {
-                    self.count_restarts(view);
-                }
+                self.came_up_ms = member.answers().then_some(view.at_ms).or(self.came_up_ms);
             }
         }
-        let roles: Vec<_> = view.redis().map(|(member, redis)| (member.run_id.clone(), redis.follows.clone())).collect();
+        if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_ms) {
+            self.count_restarts(view);
+        }
+        let roles: Vec<_> =
+            view.redis().map(|(member, redis)| (member.run_id.clone(), redis.follows.clone(), redis.replication_id.clone())).collect();
         if roles != self.roles {
             (self.roles, self.changed_ms) = (roles, view.at_ms);
             self.changes += 1;

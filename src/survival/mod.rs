@@ -21,12 +21,9 @@ pub use result::{Failover, Fate, InFlight, Severity};
 /// Why a run has no observation.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
+    /// The target, the client or a fault failed.
     #[error(transparent)]
-    Target(#[from] TargetError),
-    #[error(transparent)]
-    Traffic(#[from] TrafficError),
-    #[error(transparent)]
-    Fault(#[from] FaultError),
+    Fault(Box<FaultError>),
     #[error("the cluster returned an invalid object: {0}")]
     Object(#[from] serde_json::Error),
     /// The deployment cannot be tested; the text has the remedy.
@@ -38,3 +35,21 @@ pub(crate) enum Error {
 }
 
 type Result<T = ()> = std::result::Result<T, Error>;
+
+impl From<FaultError> for Error {
+    fn from(error: FaultError) -> Self {
+        Self::Fault(Box::new(error))
+    }
+}
+
+impl From<TargetError> for Error {
+    fn from(error: TargetError) -> Self {
+        Self::Fault(Box::new(error.into()))
+    }
+}
+
+impl From<TrafficError> for Error {
+    fn from(error: TrafficError) -> Self {
+        Self::Fault(Box::new(error.into()))
+    }
+}

@@ -95,7 +95,7 @@ pub(crate) struct Shard {
     /// The master's pod before the event.
     pub(crate) pod: String,
     pub(crate) persistence: Persistence,
-    /// `CONFIG GET *` before the event, without credentials. Empty if `CONFIG` is not available.
+    /// `CONFIG GET *` before the event, without credentials. If `CONFIG` is not available, a few settings of the manifests.
     pub(crate) config: BTreeMap<String, String>,
     /// `config_file` of `INFO`: empty if Redis read no file, `None` if `INFO` is not available.
     pub(crate) config_file: Option<String>,
@@ -187,4 +187,12 @@ pub(crate) struct Crash {
     /// `Sentinel does not start: …`, with the end of the log.
     pub(crate) text: String,
     pub(crate) place: Option<Place>,
+}
+
+impl Observation {
+    /// After several events, a loss is judged by one that the manifests do not promise to survive, if there is one.
+    pub(super) fn set_event(&mut self, event: Event) {
+        let is_unpromised = |earlier: &Event| self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none());
+        self.event = self.event.filter(is_unpromised).or(Some(event));
+    }
 }

@@ -92,6 +92,16 @@ impl View {
         self.masters().map(|(member, _)| member).filter(move |member| member.pod != old && is_elected(member))
     }
 
+    /// Whether one readiness probe passes on the master and on none of its replicas.
+    pub(super) fn has_only_master_ready(&self) -> bool {
+        self.master(None).is_some_and(|master| {
+            let mut replicas = self.replicas().peekable();
+            master.ready
+                && replicas.peek().is_some()
+                && replicas.all(|(member, redis)| member.workload == master.workload && !member.ready && redis.link_up)
+        })
+    }
+
     /// Whether more masters accept writes than there are shards.
     pub(crate) fn has_two_masters(&self, shards: usize) -> bool {
         self.masters().filter(|(_, redis)| redis.refuses.is_none()).count() > shards

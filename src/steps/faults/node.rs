@@ -9,12 +9,12 @@ use crate::{
         stage::live::{is_ending, last_event_of},
     },
     survival::Event,
-    target::{ Target},
+    target::Target,
     wait::{Look, Until},
 };
 use cucumber::{then, when};
 use serde_json::Value;
-use std::{sync::Arc, };
+use std::sync::Arc;
 
 impl World {
     /// A fault of the node that runs Redis begins, which ends its pod in this way: the target, the pod, and the node.

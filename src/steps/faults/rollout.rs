@@ -9,7 +9,7 @@ use crate::{
 };
 use cucumber::{then, when};
 use futures::future::join_all;
-use serde_json::{Value, };
+use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeSet, time::Duration};
 
 /// One look at who serves: a packet to a pod that has gone is never answered, and must not hide what the other one does meanwhile.

@@ -5,7 +5,6 @@ use crate::{
     manifest::{ObjectKey, roles},
     steps::{
         Failure, Step, World,
-        
         stage::{
             Stage,
             address::{in_pod, stable_name},
@@ -19,16 +18,11 @@ use crate::{
         login::Access,
         view::View,
     },
-    target::{ContainerRef, },
-    traffic::{  Endpoint,  Observable, Observing,   },
+    target::ContainerRef,
+    traffic::{Endpoint, Observable, Observing},
 };
 use serde_json::Value;
-use std::{
-    collections::{ BTreeSet},
-    fmt,
-    rc::Rc,
-    
-};
+use std::{collections::BTreeSet, fmt, rc::Rc};
 
 /// A Redis or a Sentinel in its pod.
 #[derive(Clone, Debug)]

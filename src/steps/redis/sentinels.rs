@@ -8,7 +8,7 @@ use crate::{
     },
     survival::{topology::Expected, view::ProblemKind},
     target::image::Programs,
-    traffic::{Answer,   Ledger, NOBODYS},
+    traffic::{Answer, Ledger, NOBODYS},
     wait::{Look, Until},
 };
 use cucumber::{given, then};

@@ -38,18 +38,17 @@ impl Trial {
         }
     }
 
-    /// The run, once it has had an event.
-    pub(super) fn run(&self) -> Option<Rc<Run>> {
-        self.run.clone().filter(|run| run.observation.borrow().event.is_some())
+    /// The run, if it has had an event. Fails unless the deployment has recovered from it.
+    pub(super) async fn recovered(&self) -> Step<Option<Rc<Run>>> {
+        let Some(run) = self.run.clone().filter(|run| run.observation.borrow().event.is_some()) else { return Ok(None) };
+        run.recovery_error().await?.map_or(Ok(Some(run)), |error| Err(Failure::violated(error)))
     }
 }
 
 impl From<survival::Error> for Failure {
     fn from(error: survival::Error) -> Self {
         match error {
-            survival::Error::Target(error) => error.into(),
-            survival::Error::Traffic(error) => error.into(),
-            survival::Error::Fault(error) => error.into(),
+            survival::Error::Fault(error) => (*error).into(),
             survival::Error::Untested(reason) => Self::skipped(reason),
             other => Self::broken(other.to_string()),
         }
@@ -66,6 +65,7 @@ async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
 #[given("clients have written to it")]
 async fn clients_have_written(world: &mut World) -> Step {
     if world.trial.impossible.is_none() {
+        world.trial.recovered().await?;
         let ledger = world.engine().await?.write().await?;
         world.data.record(ledger, world.stage.evidence());
     }
@@ -79,6 +79,7 @@ async fn it_happens(world: &mut World, event: String) -> Step {
     if world.trial.impossible.is_some() {
         return Ok(());
     }
+    world.trial.recovered().await?;
     let run = world.engine().await?;
     if event.spec().destroys == Destroys::Container {
         world.fault.ended = run.victims().first().map(|victim| Instance::of(&run.deployment.pod(victim).json, &victim.container));

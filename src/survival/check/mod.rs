@@ -40,6 +40,9 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         checked.down_ms = outages.and_then(|outages| outages.into_iter().max());
         checked.failovers = (0..observation.faults.len()).filter_map(|fault| observation.failover(fault)).collect();
     }
+    if let Some(reason) = &observation.stuck_rollout {
+        checked.report(SymptomKind::StuckRollout, false, format!("the rollout of {} does not finish: {reason}", observation.workload));
+    }
     checked.fate = checked.pods.values().copied().max().unwrap_or(Fate::NotTried);
     let errors = || checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
     if let (Some(stall), Some(first)) = (&observation.stall, errors().find(|symptom| symptom.kind.depends_on_time())) {
@@ -155,9 +158,6 @@ impl Checked {
                 format!("after {} s: {}", after.waited_ms / 1000, problem.text),
             );
         }
-        if let Some(reason) = &observation.stuck_rollout {
-            self.report(SymptomKind::StuckRollout, false, format!("the rollout of {} does not finish: {reason}", observation.workload));
-        }
     }
 
     /// The writes made before the event.
@@ -176,8 +176,10 @@ impl Checked {
             let fate = match &shard.read_back {
                 None => Fate::NeverStarts,
                 Some(read) if read.lost > 0 => {
+                    let before = &observation.before.view;
+                    let masters = before.masters().filter(|(master, _)| master.pod == shard.pod);
                     let had_copy = event.spec().needs == Needs::Replicas
-                        || observation.before.view.replicas().any(|(replica, _)| !was_hit(&replica.pod));
+                        || masters.flat_map(|(master, _)| before.replicas_of(master)).any(|(replica, _)| !was_hit(&replica.pod));
                     let replicated =
                         (observation.promises_failover() && had_copy).then(|| "a replica had the data and could take over".to_owned());
                     let promise = shard.persistence.promise(event).or(replicated);

@@ -57,7 +57,7 @@ impl Observation {
     /// Whether the loss may come from two Redis that had the same data open.
     fn overlaps(&self, event: Event, fault: usize) -> bool {
         let is_replaced_at_once = self.workload.starts_with("Deployment ") && event.spec().destroys == Destroys::Pod;
-        let is_single = matches!(self.topology, Topology::Standalone | Topology::Independent);
+        let is_single = !self.promises_failover();
         self.had_two_masters(fault)
             || event.spec().destroys == Destroys::Nothing
             || is_single && is_replaced_at_once && event.spec().graceful
@@ -68,8 +68,10 @@ impl Observation {
         let number = |name: &str, default: u64| shard.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
         let allow = |by: &str, limit_ms, is_avoidable| Allowance { by: by.into(), limit_ms, is_avoidable };
         let fsync = shard.config.get("appendfsync").map_or("everysec", String::as_str);
-        let has_replicas = self.before.view.replicas().next().is_some();
-        let mut allowances = Vec::from_iter(match (has_replicas, overlaps) {
+        // Replication loses writes only when a replica is promoted.
+        let was_replica = |pod: &String| self.before.view.replicas().any(|(replica, _)| replica.pod == *pod);
+        let promoted = self.views.iter().any(|view| view.masters().any(|(master, _)| was_replica(&master.pod)));
+        let mut allowances = Vec::from_iter(match (promoted, overlaps) {
             (true, true) if self.topology == Topology::Cluster => {
                 Some(allow("cluster-node-timeout", 2 * number("cluster-node-timeout", 15_000) + LAG_MS, false))
             }

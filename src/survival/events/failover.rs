@@ -61,8 +61,8 @@ async fn crash_master(run: &Run) -> Result<bool> {
     let promoted = run.await_election(&master).await?;
     if promoted {
         run.await_clients().await?;
-    } else if run.update_fault(|fault| fault.election.is_none()) {
-        run.skip(format!("{} restarted before its timeout, and this target cannot keep it away", master.pod))?;
+    } else if run.observation.borrow().faults.iter().all(|fault| fault.election.is_none()) {
+        run.skip(format!("{} restarted before its timeout, and this target cannot keep it away", master.pod));
     }
     if restarts_in_place {
         run.kill(&pod).await?;

@@ -26,7 +26,8 @@ async fn inject(run: &Run) -> Result {
         before.members.iter().filter(|member| member.uid != master.uid).map(|member| run.deployment.key(member)).collect();
     let links: Vec<Link> = peers.iter().flat_map(|peer| Link::both(&run.deployment.key(&master), peer)).collect();
     if links.is_empty() {
-        return run.skip(format!("all servers run in the pod {}", master.pod));
+        run.skip(format!("all servers run in the pod {}", master.pod));
+        return Ok(());
     }
     run.begin_fault(std::slice::from_ref(&master), "is isolated");
     run.during(run.target().cut(&links, Loss::Every)).await?;

@@ -23,10 +23,13 @@ async fn inject(run: &Run) -> Result {
     let limit = if run.view().members.len() == 1 { Duration::from_secs(10) } else { fault::DRAIN };
     let node = run.begin_node_fault("is drained").await?;
     match run.during(fault::drain_node(run.target(), &node, limit)).await {
-        Err(Error::Fault(FaultError::Kept(reason))) => run.skip(format!("its node cannot be drained: {reason}"))?,
+        Err(Error::Fault(error)) => match *error {
+            FaultError::Kept(reason) => run.skip(format!("its node cannot be drained: {reason}")),
+            other => return Err(other.into()),
+        },
         Err(error) => return Err(error),
         Ok(()) if run.plan.redis.server.id.workload.kind == "DaemonSet" => {
-            run.skip("a drain leaves the pods of a DaemonSet running".into())?
+            run.skip("a drain leaves the pods of a DaemonSet running".into());
         }
         Ok(()) => run.await_rescheduling().await?,
     }

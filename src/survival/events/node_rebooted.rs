@@ -17,8 +17,27 @@ pub(super) const SPEC: Spec = Spec {
     inject: |run| Box::pin(inject(run)),
 };
 
+/// What Kubernetes gives a pod by default. Test clusters evict sooner.
+const TOLERATION_SECONDS: i64 = 300;
+/// A reboot outlasts a failure timeout up to this one.
+const REBOOT_MS: u64 = 60_000;
+
 async fn inject(run: &Run) -> Result {
+    let (master, before) = (run.master(), run.view());
     let node = run.begin_node_fault("is rebooted").await?;
+    for member in before.members.iter().filter(|member| member.node == node) {
+        let mut tolerations = run.deployment.pod(member).typed.spec.as_ref().and_then(|spec| spec.tolerations.clone()).unwrap_or_default();
+        for seconds in tolerations.iter_mut().filter_map(|toleration| toleration.toleration_seconds.as_mut()) {
+            *seconds = TOLERATION_SECONDS.max(*seconds);
+        }
+        run.target().patch(&run.deployment.key(member), &serde_json::json!({ "spec": { "tolerations": tolerations } })).await?;
+    }
     run.during(fault::lose_node(run.target(), &node, NODE_MONITOR)).await?;
+    let has_successor = master.node == node && before.replicas_of(&master).any(|(replica, _)| replica.node != node);
+    if has_successor && run.can_fail_over() && run.timeouts.detection <= REBOOT_MS {
+        run.await_election(&master).await?;
+        // The node returns by itself, so the outage has an end that can be measured.
+        run.update_fault(|fault| fault.waits = false);
+    }
     run.during(fault::return_node(run.target(), &node, NODE_MONITOR)).await
 }

@@ -21,7 +21,8 @@ pub(super) const SPEC: Spec = Spec {
 async fn inject(run: &Run) -> Result {
     let workload = &run.plan.redis.server.id.workload;
     if !matches!(workload.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet") {
-        return run.skip(format!("a {} has no rollout", workload.kind));
+        run.skip(format!("a {} has no rollout", workload.kind));
+        return Ok(());
     }
     let is_own = |member: &Member| run.deployment.servers[0].runs(member);
     let old: Vec<Member> = run.view().members.into_iter().filter(is_own).collect();
@@ -57,7 +58,7 @@ async fn inject(run: &Run) -> Result {
             (None, None) => return Ok(run.awaiting(format!("the rollout to replace {} more pods", left.len()), until)),
         };
         if all_serve {
-            run.ignored.borrow_mut().extend(new.iter().map(|member| member.uid.clone()));
+            run.skip("the rollout does not finish, and the old pods keep serving".into());
         }
         run.observation.borrow_mut().stuck_rollout = Some(reason);
         Ok(Poll::Ready(()))

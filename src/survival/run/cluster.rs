@@ -32,13 +32,16 @@ fn forms_cluster(object: &Object) -> bool {
 impl Run {
     /// Returns whether the Redis under test is in cluster mode.
     pub(super) async fn form_cluster(&self, started: &Settling) -> Result<bool> {
+        // A cluster needs three masters, so a smaller workload is one part of a cluster of several workloads.
+        let is_part = self.expected.pods[0].2 < 3;
         let own = |view: &View| -> Vec<Member> {
-            let nodes = view.redis().filter(|(member, redis)| !redis.cluster.is_empty() && self.deployment.servers[0].runs(member));
+            let nodes =
+                view.redis().filter(|(member, redis)| !redis.cluster.is_empty() && (is_part || self.deployment.servers[0].runs(member)));
             nodes.map(|(member, _)| member.clone()).collect()
         };
         let has_slots =
             |view: &View| own(view).iter().filter_map(Member::redis).flat_map(|redis| &redis.cluster).any(|node| !node.slots.is_empty());
-        if own(&started.view).is_empty() {
+        if !own(&started.view).iter().any(|node| self.deployment.servers[0].runs(node)) {
             return Ok(false);
         }
         let set = &self.plan.set;
@@ -46,10 +49,20 @@ impl Run {
         let all_jobs: Vec<&Object> = set.of_kind("Job").filter(|job| in_a_file || forms_cluster(job)).collect();
         let can_run = |job: &&Object| !self.plan.applied.without_program.iter().any(|without| without.owner == job.key());
         let jobs: Vec<&Object> = all_jobs.iter().copied().filter(can_run).collect();
-        let by_pods = all_jobs.is_empty() && set.objects.iter().any(forms_cluster);
-        let until = self.deployment.now_ms() + FORMING_MS;
+        // A script that no workload mentions is for an administrator.
+        let workloads: String = set.workloads().map(|workload| workload.object.json.to_string()).collect();
+        let is_used = |object: &&Object| {
+            Workload::of(object).is_some()
+                || json::map(&object.json, "/data").keys().any(|file| file.ends_with(".sh") && workloads.contains(file))
+        };
+        let by_pods = all_jobs.is_empty() && set.objects.iter().filter(is_used).any(forms_cluster);
+        let mut until = self.deployment.now_ms() + FORMING_MS;
         self.watch(async |view| {
-            let mut is_forming = by_pods && !has_slots(view);
+            // The replicas follow within seconds, even if the Job keeps running.
+            if has_slots(view) {
+                until = until.min(view.at_ms + self.timeouts.slack);
+            }
+            let mut is_forming = by_pods;
             for job in &jobs {
                 let live = self.deployment.target.get(&job.key()).await?.as_ref().map(Job::deserialize).transpose()?;
                 is_forming |= live.is_some_and(|job| job.status.and_then(|status| status.conditions).is_none_or(|ends| ends.is_empty()));

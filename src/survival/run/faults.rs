@@ -22,6 +22,11 @@ impl Run {
         self.deployment.target.as_ref()
     }
 
+    /// Whether Sentinels or cluster nodes watch the master, and were healthy before the event.
+    pub(in crate::survival) fn can_fail_over(&self) -> bool {
+        self.timeouts.detection > 0 && self.observation.borrow().before.problems.is_empty()
+    }
+
     /// The master of the first shard.
     pub(crate) fn master(&self) -> Member {
         self.shards.borrow()[0].master.clone()
@@ -150,7 +155,7 @@ impl Run {
             return Ok(());
         }
         match before.masters().find(|(member, _)| member.pod == fault.master && fault.pods.contains(&member.pod)) {
-            Some((master, _)) if self.timeouts.detection > 0 && self.observation.borrow().before.problems.is_empty() => {
+            Some((master, _)) if self.can_fail_over() => {
                 if self.await_election(master).await? {
                     self.await_clients().await?;
                 }

@@ -165,7 +165,7 @@ impl Run {
             self.deployment.monitored = monitors.map(|(_, monitor)| monitor.name.clone()).collect::<BTreeSet<_>>().into_iter().collect();
         }
         self.deployment.servers = own;
-        self.latest.replace(view);
+        self.latest.replace(view.clone());
         Ok(())
     }
 }

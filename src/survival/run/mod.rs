@@ -12,10 +12,12 @@ mod stall;
 use self::{logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
 use super::{
     Error, Event, Result,
+    check::{STALLED, check},
     deadline::{Progress, Timeouts},
     deployment::{Deployment, UNSCHEDULED},
     events::Needs,
     observation::{Observation, Settling},
+    result::{Severity, SymptomKind},
     topology::Expected,
     view::{Problem, ProblemKind, State, Topology, View},
 };
@@ -58,8 +60,6 @@ pub(crate) struct Run {
     shards: RefCell<Vec<LiveShard>>,
     route: RefCell<Option<Route>>,
     latest: RefCell<View>,
-    /// UIDs of new pods that a stuck rollout left beside the old ones.
-    pub(super) ignored: RefCell<Vec<String>>,
     /// Numbers the writers, so that each has keys of its own.
     writers: Cell<usize>,
     logs: Logs,
@@ -79,12 +79,11 @@ impl Run {
             shards: RefCell::default(),
             route: RefCell::default(),
             latest: RefCell::default(),
-            ignored: RefCell::default(),
             writers: Cell::default(),
             logs: Logs::default(),
             heartbeat: Heartbeat::start(),
         };
-        let mut progress = Progress::default();
+        let mut progress = Progress::at_start(&run.timeouts);
         run.expect_pods().await?;
         let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
         if run.form_cluster(&pods).await? {
@@ -92,7 +91,7 @@ impl Run {
         }
         run.drop_unrelated()?;
         run.expect_pods().await?;
-        run.expected.unready_replicas = run.view().replicas().any(|(member, redis)| !member.ready && redis.link_up);
+        run.expected.unready_replicas = run.view().has_only_master_ready();
         let before = run.settle(&mut progress, 0, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
@@ -110,12 +109,10 @@ impl Run {
 
     /// Injects the event while clients write, and undoes what an administrator would have to undo.
     pub(crate) async fn inject(&self, event: Event) -> Result {
-        if self.has_faults() && !self.recover(0).await? {
-            return Ok(());
-        }
-        self.observation.borrow_mut().event = Some(event);
+        self.observation.borrow_mut().set_event(event);
         if let Some(reason) = self.obstacle_to(event) {
-            return self.skip(reason);
+            self.skip(reason);
+            return Ok(());
         }
         self.start_clients().await?;
         (event.spec().inject)(self).await
@@ -142,9 +139,8 @@ impl Run {
     }
 
     /// Records that the event cannot happen to this deployment.
-    pub(super) fn skip(&self, reason: String) -> Result {
+    pub(super) fn skip(&self, reason: String) {
         self.observation.borrow_mut().skipped = Some(reason);
-        Ok(())
     }
 
     fn has_faults(&self) -> bool {
@@ -162,7 +158,6 @@ impl Run {
         }
         let view = self.view();
         let (logs, warnings) = (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
-        let mut observation = self.observation.borrow_mut();
         let unscheduled = view.members.iter().find(|member| member.state == State::Silent(UNSCHEDULED.into()));
         if let Some(member) = unscheduled.filter(|_| !warnings.iter().any(|warning| warning.reason.contains("Provision"))) {
             let remedy = "check its scheduler and its volume provisioner";
@@ -172,10 +167,27 @@ impl Run {
         if let Some(member) = view.members.iter().find(|member| matches!(&member.state, State::Silent(why) if is_locked_out(why))) {
             return Err(Error::Untested(format!("the login of one pod does not work for all: {member}")));
         }
-        let tilt = observation.views.iter().chain([&view]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
-        let tilt = tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod));
-        (observation.logs, observation.warnings, observation.stall) = (logs, warnings, self.heartbeat.stall().or(tilt));
+        let stall = self.stall();
+        let mut observation = self.observation.borrow_mut();
+        (observation.logs, observation.warnings, observation.stall) = (logs, warnings, stall);
         Ok(written)
+    }
+
+    /// Waits for recovery between two steps of a scenario. Returns what did not recover or fail over.
+    pub(crate) async fn recovery_error(&self) -> Result<Option<String>> {
+        self.recover(self.timeouts.detection).await?;
+        let mut errors = check(&self.observation.borrow()).symptoms.into_iter().filter(|symptom| symptom.severity == Severity::Error);
+        let error = errors.find(|symptom| matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. }));
+        match (error, self.stall()) {
+            (Some(error), Some(stall)) => Err(Error::Undecided(format!("{STALLED} ({stall}), so this is no verdict: {}", error.text))),
+            (error, _) => Ok(error.map(|error| error.text)),
+        }
+    }
+
+    fn stall(&self) -> Option<String> {
+        let (observation, latest) = (self.observation.borrow(), self.view());
+        let tilt = observation.views.iter().chain([&latest]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
+        self.heartbeat.stall().or_else(|| tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod)))
     }
 
     /// Waits until the deployment is as healthy as before the event and its roles have not changed for `steady_ms`. Returns whether it is.
@@ -266,8 +278,7 @@ impl Run {
     }
 
     async fn poll(&self) -> Result<View> {
-        let mut view = self.deployment.poll().await?;
-        view.members.retain(|member| !self.ignored.borrow().contains(&member.uid));
+        let view = self.deployment.poll().await?;
         self.latest.replace(view.clone());
         if self.has_faults() {
             let roles = |view: &View| -> Vec<_> {

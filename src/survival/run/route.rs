@@ -20,7 +20,7 @@ use std::fmt;
 /// Connections per Service. One replica behind it, beside the master, is missed once in a million samples.
 const CONNECTIONS: usize = 20;
 /// Words in the names of Services and variables that are meant for reading.
-const FOR_READERS: [&str; 5] = ["read", "replica", "slave", "-ro", "_ro_"];
+const FOR_READERS: [&str; 6] = ["read", "reader", "readonly", "replica", "ro", "slave"];
 
 pub(super) enum Route {
     Service(ServicePort),
@@ -44,7 +44,7 @@ impl fmt::Display for Route {
 }
 
 fn is_for_readers(name: &str) -> bool {
-    FOR_READERS.iter().any(|word| name.to_lowercase().contains(word))
+    name.to_lowercase().split(['-', '_']).any(|word| FOR_READERS.contains(&word.trim_end_matches('s')))
 }
 
 fn through(login: &Endpoint, service: &ServicePort) -> Endpoint {
@@ -193,7 +193,13 @@ impl Run {
         let by_sentinels = match &*self.route.borrow() {
             None => return Ok(None),
             Some(Route::Pods) => return Ok(Some(login)),
-            Some(Route::Service(service) | Route::Proxy(service)) => return Ok(Some(through(&login, service))),
+            Some(Route::Service(service)) => return Ok(Some(through(&login, service))),
+            Some(Route::Proxy(service)) => {
+                // Some proxies close the connection at `INFO`, and others answer it themselves.
+                let mut endpoint = through(&login, service);
+                endpoint.renamed.insert("INFO".into(), "".into());
+                return Ok(Some(endpoint));
+            }
             Some(Route::Sentinels) => true,
             Some(Route::Cluster) => false,
         };

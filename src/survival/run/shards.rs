@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 
 /// The writes that each master acknowledges before the event.
 const WRITES: u64 = 300;
+/// The settings that decide how long a run waits and what loss it allows.
+const TIMING: [&str; 5] = ["appendfsync", "cluster-node-timeout", "min-replicas-max-lag", "min-replicas-to-write", "repl-timeout"];
 
 pub(super) struct LiveShard {
     /// Its master when one was last seen.
@@ -42,15 +44,7 @@ impl Run {
                 slot = Some(slot_of(&prefix));
             }
             let shard = self.describe(master).await?;
-            let number = |name: &str, default| {
-                shard
-                    .config
-                    .get(name)
-                    .cloned()
-                    .or_else(|| self.declared(master, name))
-                    .and_then(|value| value.parse().ok())
-                    .unwrap_or(default)
-            };
+            let number = |name: &str, default| shard.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
             let down_after = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max().unwrap_or(0);
             let detection = if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
             (self.timeouts.detection, self.timeouts.replication) = (detection, number("repl-timeout", 60) * 1000);
@@ -81,6 +75,9 @@ impl Run {
         {
             self.plan.redactor.secret(value.as_bytes());
             *value = "set".into();
+        }
+        if config.is_empty() {
+            config.extend(TIMING.iter().filter_map(|name| Some(((*name).to_owned(), self.declared(master, name)?))));
         }
         let setting = |name: &str| config.get(name).cloned().or_else(|| self.declared(master, name)).unwrap_or_default();
         let persistence = Persistence::of(&self.deployment.pod(master).typed.spec.clone().unwrap_or_default(), &master.container, setting);
@@ -166,9 +163,8 @@ impl Run {
         Ok(all)
     }
 
-    /// Waits for recovery and compares a scenario's ledger with the masters. Writes that this run did not make count for the first shard.
+    /// Compares a scenario's ledger with the masters. Writes that this run did not make count for the first shard.
     pub(crate) async fn compare(&self, ledger: &Ledger) -> Result<Comparison> {
-        self.recover(0).await?;
         let mut parts = vec![Ledger::default(); self.shards.borrow().len()];
         for write in ledger.writes.iter().filter(|write| !write.key.contains(super::clients::KEYS)) {
             let is_its = |shard: &LiveShard| shard.before.workloads.iter().any(|workload| workload.seed == write.seed);

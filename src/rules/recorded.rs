@@ -1,0 +1,62 @@
+//! Tests the checker and the rules on the observations that `ci/record-survival` recorded.
+
+use crate::{
+    manifest::{ManifestSet, Roles},
+    rules::{Facts, diagnose},
+    survival::{check::check, observation::Observation},
+};
+use std::{fs, path::Path};
+
+const FOLDER: &str = "fixtures/survival";
+
+fn recorded(set: &str, event: &str) -> Observation {
+    serde_json::from_slice(&fs::read(format!("{FOLDER}/observations/{set}.{event}.json")).expect("recorded")).expect("an observation")
+}
+
+#[tokio::test]
+async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
+    let cases = fs::read_to_string(format!("{FOLDER}/CASES.tsv")).expect("the cases");
+    for case in cases.lines().skip(1) {
+        let [name, event, fate, severity, id, line] = case.split('\t').collect::<Vec<_>>()[..] else { panic!("{case}") };
+        let (set, observation) = (ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"), recorded(name, event));
+        let (roles, checked) = (Roles::of(&set), check(&observation));
+        assert!(checked.undecided.is_none() && fate.split(' ').any(|fate| checked.fate.to_string() == fate), "{case}: {checked:#?}");
+        let mut findings = diagnose(&Facts { set: &set, roles: &roles, redis: &roles.redis[0] }, &observation, &checked.symptoms).findings;
+        let worst = findings.iter().map(|finding| finding.severity).max();
+        findings.retain(|finding| Some(finding.severity) == worst);
+        assert_eq!(findings.iter().map(|finding| finding.id.as_str()).collect::<String>(), id, "{case}: {findings:#?}");
+        for finding in findings {
+            assert_eq!(serde_json::json!(finding.severity), severity, "{case}");
+            let place = finding.place.expect("a line");
+            let source = fs::read_to_string(&place.file).expect("the manifests");
+            assert!(source.lines().zip(1..).any(|(text, number)| number == place.line && text.contains(line)), "{case}: {place}");
+        }
+    }
+}
+
+#[test]
+fn down_is_the_outage_of_clients_and_not_the_time_until_the_pod_is_ready() {
+    let observation = recorded("down-is-readiness", "node-lost");
+    assert!(observation.after.as_ref().is_some_and(|after| after.waited_ms > 19_000));
+    assert!(check(&observation).down_ms.is_some_and(|down_ms| (1000..8000).contains(&down_ms)));
+}
+
+#[test]
+fn each_failover_has_its_new_master_and_what_became_of_the_old_one() {
+    let rounds = |set, event| -> Vec<_> {
+        check(&recorded(set, event)).failovers.iter().map(|round| (round.new_master.is_some(), round.two_masters, round.rejoined)).collect()
+    };
+    assert_eq!(rounds("control-sentinel", "failover")[..2], [(true, false, true); 2]);
+    assert_eq!(rounds("control-sentinel", "master-isolated"), [(true, true, true)]);
+    assert_eq!(rounds("old-master-second", "failover"), [(true, true, false)]);
+    assert_eq!(rounds("sentinel-no-quorum", "failover"), [(false, false, false)]);
+}
+
+#[test]
+fn an_isolated_master_may_lose_writes_for_min_replicas_max_lag_and_no_longer() {
+    let mut observation = recorded("control-sentinel", "master-isolated");
+    let allowed_by = |observation: &Observation| check(observation).in_flight.filter(|writes| writes.lost > 0).expect("a loss").allowed_by;
+    assert_eq!(allowed_by(&observation).as_deref(), Some("min-replicas-max-lag"));
+    observation.shards[0].config.insert("min-replicas-max-lag".into(), "1".into());
+    assert_eq!(allowed_by(&observation), None);
+}
