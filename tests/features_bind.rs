@@ -130,10 +130,6 @@ fn every_promised_guarantee_has_a_mutant_and_every_mutant_a_scenario_that_can_ki
 
 /// Phrases that touch everything on the same cluster.
 const DISTURBING: &[&str] = &[
-    "\"node-drained\" happens to it",
-    "\"node-rebooted\" happens to it",
-    "\"node-lost\" happens to it",
-    "\"failover\" happens to it",
     "the node that runs Redis is lost",
     "the node that runs Redis is drained",
     "the node that runs the master is lost",
@@ -147,6 +143,10 @@ const DISTURBING: &[&str] = &[
 fn what_disturbs_a_whole_cluster_is_tagged_and_nothing_else() {
     let mut seen = 0;
     for scenario in documents().into_iter().flat_map(|document| document.guarantees).flat_map(|guarantee| guarantee.scenarios) {
+        // An event itself says whether it needs the cluster alone.
+        if scenario.steps.iter().any(|step| step.value.ends_with(" happens to it")) {
+            continue;
+        }
         let disturbs = scenario.steps.iter().any(|step| DISTURBING.contains(&step.value.as_str()));
         let tagged = scenario.tags.iter().any(|tag| tag == DISRUPTIVE);
         assert_eq!(disturbs, tagged, "{}: @{DISRUPTIVE} is for scenarios that disturb a whole cluster", scenario.place);

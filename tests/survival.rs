@@ -201,3 +201,11 @@ fn a_limit_that_is_exceeded_is_an_error(#[case] event: &str, #[case] limit: &str
     let found = report["findings"].as_array().into_iter().flatten().find(|finding| finding["severity"] == "error");
     assert_eq!((found.and_then(|finding| finding["id"].as_str()), exit), (error, Some(i32::from(error.is_some()))), "{report:#}");
 }
+
+#[test]
+fn a_volume_at_etc_does_not_hide_the_resolver() {
+    let init = "initContainers: [{name: i, image: redis:7, command: [grep, nameserver, /etc/resolv.conf], volumeMounts: [{name: data, mountPath: /etc}]}]";
+    let manifests = deployment(AOF, EMPTY, "/data").replace("containers:", &format!("{init}\n      containers:"));
+    let (report, exit) = verify(&manifests, &["--event", "container-killed"]);
+    assert_eq!(exit, Some(0), "{report:#}");
+}

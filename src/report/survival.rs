@@ -92,11 +92,11 @@ fn words(survival: &Survival, standing: Standing) -> String {
 
 /// What else was measured, one line each.
 pub(super) fn details(survival: &Survival) -> Vec<String> {
-    let in_flight = survival.lost_in_flight().map(|writes| {
+    // Where earlier writes are lost, the row already shows the larger loss.
+    let in_flight = survival.lost_in_flight().filter(|_| survival.fate != Fate::Loses).map(|writes| {
         let time = if writes.lost_ms < 1000 { format!("{} ms", writes.lost_ms) } else { seconds(Duration::from_millis(writes.lost_ms)) };
         let lost = plural(writes.lost, "write");
         match &writes.allowed_by {
-            _ if survival.fate == Fate::Loses => format!("also loses {lost} made during the event"),
             Some(setting) => format!("loses the last {lost} ({time}), as {setting} allows"),
             None => format!("LOSES the last {lost} ({time}), more than its settings allow"),
         }

@@ -34,7 +34,9 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn runs(&self, member: &Member) -> bool {
-        member.container == self.role.id.name && member.workload == self.role.id.workload.to_string()
+        member.is_sentinel == self.is_sentinel
+            && member.container == self.role.id.name
+            && member.workload == self.role.id.workload.to_string()
     }
 }
 

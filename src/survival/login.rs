@@ -55,14 +55,21 @@ pub(crate) struct Access {
 
 impl Access {
     /// Reads the config file's logins and the manifests.
-    pub(crate) fn new(set: &Arc<ManifestSet>, roles: &Roles, server: &Server, config: &Config, redactor: &Redactor) -> Self {
+    pub(crate) fn new(
+        set: &Arc<ManifestSet>,
+        roles: &Roles,
+        server: &Server,
+        is_sentinel: bool,
+        config: &Config,
+        redactor: &Redactor,
+    ) -> Self {
         let (mut material, key) = (Material::default(), &server.id.workload);
         let mut clients = config.clients.iter().filter(|client| client.is_for(&key.kind, &key.namespace, &key.name));
         let configured = clients.try_for_each(|client| material.add_client(client, redactor));
         material.add_manifests(set, roles, server);
         Self {
             server: server.clone(),
-            is_sentinel: roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id),
+            is_sentinel,
             redactor: redactor.clone(),
             material: configured.map(|()| material),
             granted: OnceCell::new(),

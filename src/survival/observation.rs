@@ -157,7 +157,7 @@ pub(crate) struct ServiceSample {
     pub(crate) read_only: usize,
 }
 
-/// The end of the log of one run of a Redis or Sentinel container.
+/// The end of the log of one run of a container.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Log {

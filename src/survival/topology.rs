@@ -144,7 +144,8 @@ impl View {
             Some(Problem::of(kind, member, text))
         };
         let of_workload = |(workload, container, wanted): &(String, String, usize)| {
-            let pods = self.members.iter().filter(|member| member.workload == *workload && member.container == *container).count();
+            let pods = self.members.iter().filter(|member| member.workload == *workload && member.container == *container);
+            let pods = pods.map(|member| &member.uid).collect::<BTreeSet<_>>().len();
             let owner = Member { workload: workload.clone(), container: container.clone(), ..Member::default() };
             (pods < *wanted).then(|| Problem::of(ProblemKind::MissingPod, &owner, format!("{workload} has {pods} of {wanted} pods")))
         };

@@ -34,6 +34,7 @@ mod second_master;
 mod sentinel_cannot_log_in;
 mod sentinel_counts_dead_peers;
 mod sentinel_monitors_wrong_address;
+mod sentinel_never_starts;
 mod sentinel_quorum_unreachable;
 mod service_selects_replicas;
 mod setting_without_effect;
@@ -67,6 +68,7 @@ pub(super) const RULES: &[Rule] = &[
     pod_without_controller::RULE,
     pod_not_created::RULE,
     rollout_waits_for_volume::RULE,
+    sentinel_never_starts::RULE,
     readiness_probe_fails::RULE,
     cluster_node_loses_identity::RULE,
     cluster_stale_addresses::RULE,

@@ -3,7 +3,7 @@
 use crate::{
     fault::key_of,
     manifest::{
-        Object, ObjectKey, Place, Workload,
+        Object, ObjectKey, Place, Roles, Workload,
         json::{list, text},
         roles::Config,
     },
@@ -18,6 +18,7 @@ use crate::{
     verdict::Cause,
     wait::{Look, Until, watched},
 };
+use serde_json::Value;
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
 /// How many lines of a container's last words are told.
@@ -68,22 +69,30 @@ impl Stage {
         Err(self.not_started(object, &pod, &obstacle).await)
     }
 
-    /// A wait that ends when an init container of these workloads keeps calling a tool that the stand-in for its image lacks.
+    /// A wait that ends when a start script of these workloads keeps calling a tool that the stand-in for its image lacks.
     pub(in crate::steps) async fn missing_tool(
         &mut self,
         workloads: BTreeSet<ObjectKey>,
     ) -> Step<impl Future<Output = Step<Failure>> + use<>> {
-        let (target, set) = (self.target().await?, self.set()?);
+        let (target, set, roles) = (self.target().await?, self.set()?, self.roles()?);
         let pulled = self.applied().map(|applied| applied.pulled.clone()).unwrap_or_default();
         // Progress shows the wait beside which this one runs.
         Ok(watched(drop, async move {
+            let started = std::cell::RefCell::new(BTreeSet::new());
             let look = || async {
                 for object in workloads.iter().filter_map(|workload| set.get(workload)) {
-                    for container in running_init_containers(target.as_ref(), &object.key()).await? {
+                    for container in starting_containers(target.as_ref(), &object.key(), &roles).await? {
                         let Some(image) = image_of(object, &container.container).filter(|image| !pulled.contains(image)) else { continue };
+                        if started.borrow().contains(&container) {
+                            continue;
+                        }
                         // Its pod may be gone by now.
                         let Ok(log) = target.logs(&container, false).await else { continue };
-                        if let Some(words) = repeated_miss(&String::from_utf8_lossy(&log)) {
+                        let log = String::from_utf8_lossy(&log);
+                        // Redis, Valkey and Sentinel print this when they start.
+                        if log.contains("just started") {
+                            started.borrow_mut().insert(container);
+                        } else if let Some(words) = repeated_miss(&log) {
                             let place = container_place(object, &container.container).unwrap_or_else(|| object.place.clone());
                             return Ok(Look::Ready(Failure::unsupported(Capability::Program(image), format!("{words}, at {place}"))));
                         }
@@ -181,15 +190,14 @@ impl Stage {
     }
 }
 
-async fn running_init_containers(target: &dyn Target, workload: &ObjectKey) -> Step<Vec<ContainerRef>> {
+/// The running containers whose script may hold up a server.
+async fn starting_containers(target: &dyn Target, workload: &ObjectKey, roles: &Roles) -> Step<Vec<ContainerRef>> {
     let mut running = Vec::new();
-    for pod in target
-        .list("Pod", Some(&workload.namespace))
-        .await?
-        .iter()
-        .filter(|pod| is_of(pod, workload) && pod["status"]["phase"] == "Pending")
-    {
-        let statuses = list(pod, "/status/initContainerStatuses").iter().filter(|status| status["state"]["running"].is_object());
+    for pod in target.list("Pod", Some(&workload.namespace)).await?.iter().filter(|pod| is_of(pod, workload)) {
+        let is_server = |status: &&Value| roles.servers().any(|server| server.id.workload == *workload && status["name"] == server.id.name);
+        let init = list(pod, "/status/initContainerStatuses").iter().filter(|_| pod["status"]["phase"] == "Pending");
+        let servers = list(pod, "/status/containerStatuses").iter().filter(is_server);
+        let statuses = init.chain(servers).filter(|status| status["state"]["running"].is_object());
         running.extend(statuses.map(|status| ContainerRef {
             namespace: workload.namespace.clone(),
             pod: key_of(pod).name,
@@ -200,7 +208,7 @@ async fn running_init_containers(target: &dyn Target, workload: &ObjectKey) -> S
 }
 
 /// Whether a shell says in this line that it does not find a command.
-fn misses_a_tool(line: &str) -> bool {
+pub(in crate::steps) fn misses_a_tool(line: &str) -> bool {
     line.ends_with(": not found") || line.ends_with(": command not found")
 }
 

@@ -1,9 +1,16 @@
 //! Passes an observation to the checker and the rules, and turns their answer into the scenario's result.
 
 use crate::{
+    manifest::Workload,
     rules::{self, Facts},
-    steps::{Failure, Step, World},
-    survival::{Event, Fate, Severity, check::check, deployment::obstacle, observation::Crash, run::Run},
+    steps::{Failure, Step, World, stage::last_words::misses_a_tool},
+    survival::{
+        Event, Fate, Severity,
+        check::check,
+        deployment::obstacle,
+        observation::{Crash, Observation},
+        run::{Plan, Run},
+    },
     verdict::{
         Outcome, ScenarioResult,
         survival::{Cause, Details, Survival},
@@ -47,6 +54,9 @@ impl World {
         let checked = check(&observation);
         if let Some(reason) = checked.undecided {
             return Err(Failure::broken(reason));
+        }
+        if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
+            needs_all_tools(&observation, plan)?;
         }
         if checked.recovered == Some(true) {
             self.redis_is_back();
@@ -132,4 +142,20 @@ impl World {
             details: Details::default(),
         }
     }
+}
+
+/// Fails if a start script called a tool that the stand-in for its image lacks. It may then have chosen the wrong role.
+fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
+    for server in plan.roles.servers() {
+        for container in plan.set.get(&server.id.workload).and_then(Workload::of).iter().flat_map(Workload::containers) {
+            let image = container.json["image"].as_str().unwrap_or_default();
+            let logs =
+                observation.logs.iter().filter(|log| log.container == container.name() && log.pod.starts_with(&server.id.workload.name));
+            if let Some(line) = logs.flat_map(|log| &log.lines).find(|line| misses_a_tool(line) && !plan.applied.pulled.contains(image)) {
+                let place = container.workload.object.place_of(&container.pointer);
+                return Err(Failure::skipped(format!("the stand-in for {image} lacks a tool: {line}, at {place}")));
+            }
+        }
+    }
+    Ok(())
 }

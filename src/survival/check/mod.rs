@@ -76,7 +76,9 @@ impl Checked {
     /// Marks the pod if the problem is that a Redis under test is not up.
     fn mark_down(&mut self, observation: &Observation, view: &View, problem: &Problem) {
         let own = || view.members.iter().filter(|member| !member.is_sentinel && member.workload == observation.workload);
-        if problem.kind.is_of_a_pod() && own().any(|member| member.pod == problem.pod && member.container == problem.container) {
+        if problem.kind.is_of_a_pod()
+            && own().any(|member| member.pod == problem.pod && member.container == problem.container && !(member.answers() && member.ready))
+        {
             self.set_fate(&problem.pod, Fate::NeverStarts);
         } else if problem.kind == ProblemKind::MissingPod && own().next().is_none() && observation.faults.is_empty() {
             self.set_fate(&observation.workload, Fate::NeverStarts);

@@ -70,7 +70,7 @@ impl Run {
     }
 
     pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
-        let containers: Vec<_> = members.iter().map(|member| self.deployment.container(member)).collect();
+        let containers: BTreeSet<_> = members.iter().map(|member| self.deployment.container(member)).collect();
         let kills = containers.iter().map(|container| fault::kill_container(self.target(), container, Kill::Kill));
         self.during(try_join_all(kills)).await.map(drop)
     }

@@ -12,7 +12,7 @@ use crate::{
         view::{Member, Topology, View},
     },
 };
-use k8s_openapi::api::core::v1::PodSpec;
+use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 
@@ -57,10 +57,24 @@ fn is_behind(server: &roles::Server, host: &str) -> bool {
 pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
     let server = |(role, is_sentinel): (&roles::Server, bool)| {
         let left_out = plan.applied.without_program.iter().filter(|without| without.owner == role.id.workload);
-        let access = Access::new(&plan.set, &plan.roles, role, &plan.config, &plan.redactor);
+        let access = Access::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
         Rc::new(Server { role: role.clone(), is_sentinel, access, left_out: left_out.map(|without| without.container.clone()).collect() })
     };
-    peers(&plan.roles, &plan.redis).into_iter().filter(|(server, _)| plan.missing_image(&server.id).is_none()).map(server).collect()
+    let beside = sentinel_in_same_container(plan);
+    let all = peers(&plan.roles, &plan.redis).into_iter().chain(beside.iter().map(|sentinel| (sentinel, true)));
+    all.filter(|(server, _)| plan.missing_image(&server.id).is_none()).map(server).collect()
+}
+
+/// The Sentinel that the command of the Redis container starts too: `redis-server & redis-sentinel`.
+fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
+    let redis = &plan.redis.server;
+    let container = Container::deserialize(plan.set.get(&redis.id.workload)?.at(&redis.id.pointer)?).ok()?;
+    let script = [container.command, container.args].into_iter().flatten().flatten().collect::<Vec<_>>().join("\n");
+    let mut commands = script.split(['\n', '&', ';']).map(|command| command.trim().trim_start_matches("exec "));
+    let starts = commands
+        .any(|command| command.starts_with("redis-sentinel ") || command.starts_with("redis-server ") && command.contains("--sentinel"));
+    let sentinel = roles::Server { port: 26379, tls: None, services: Vec::new(), config: roles::Config::default(), ..redis.clone() };
+    (starts && plan.roles.sentinels.is_empty()).then_some(sentinel)
 }
 
 impl Plan {
@@ -155,8 +169,15 @@ impl Run {
         let pods = view.members.iter().filter(|member| own.iter().any(|server| server.runs(member))).count();
         let is_only_master = !rest.iter().any(|server| has_master(server));
         let follows = |server: &Server| server.is_sentinel || self.replicates(&server.role);
+        let has_other_master = |server: &Server| {
+            configured_masters(&server.role).any(|host| self.plan.roles.redis.iter().any(|redis| is_behind(&redis.server, host)))
+                || view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up)
+                || view.monitors().any(|(member, monitor)| server.runs(member) && monitor.flags == "master")
+        };
         if pods > 1 || is_only_master {
-            own.extend(rest.into_iter().filter(|server| follows(server) && is_orphan(server) && !has_master(server)));
+            own.extend(
+                rest.into_iter().filter(|server| follows(server) && is_orphan(server) && !has_master(server) && !has_other_master(server)),
+            );
         }
         let members = view.members.iter().filter(|member| own.iter().any(|server| server.runs(member))).cloned().collect();
         let view = View { members, at_ms: view.at_ms };

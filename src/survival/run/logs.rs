@@ -12,7 +12,7 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Event;
 use serde::Deserialize as _;
-use std::cell::RefCell;
+use std::{cell::RefCell, collections::BTreeMap};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     sync::watch,
@@ -80,7 +80,7 @@ impl Logs {
         }
     }
 
-    /// The followed logs, brought up to date, and those of containers that never answered.
+    /// The followed logs, brought up to date, and those of init containers and of servers that never answered.
     pub(super) async fn collect(&self, deployment: &Deployment, view: &View) -> Vec<Log> {
         let mut logs: Vec<Log> = self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
         let before_event = logs.is_empty();
@@ -97,6 +97,12 @@ impl Logs {
                     Some(known) => known.lines = log.lines,
                     None => logs.push(Log { before_event, ..log }),
                 }
+            }
+        }
+        for member in view.members.iter().map(|member| (&member.uid, member)).collect::<BTreeMap<_, _>>().into_values() {
+            for init in deployment.pod(member).typed.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten()) {
+                let container = ContainerRef { container: init.name.clone(), ..deployment.container(member) };
+                logs.push(read(deployment.target.as_ref(), &container, false).await);
             }
         }
         logs.retain(|log| !log.lines.is_empty());

@@ -202,6 +202,7 @@ impl Run {
                 let is_alike = old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
                 let was_up = || {
                     self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container)
+                        && known.iter().all(|old| !old.kind.is_of_a_pod() || old.pod != problem.pod)
                 };
                 is_alike
                     && (&old.workload, &old.container) == (&problem.workload, &problem.container)

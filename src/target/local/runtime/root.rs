@@ -92,6 +92,12 @@ pub(super) fn build(mut spec: ContainerSpec, directory: &Path, many_users: bool,
             own(&to, *uid, *gid)?;
         }
     }
+    // A volume at /etc does not hide the pod's `resolv.conf` and `hosts`.
+    if spec.mounts.iter().any(|mount| mount.target == Path::new("/etc") && !mount.read_only) {
+        let mut files = files(&spec, &directory.join("files"))?;
+        files.retain(|file| file.target.parent() == Some(Path::new("/etc")) && spec.mounts.iter().all(|mount| mount.target != file.target));
+        spec.mounts.extend(files);
+    }
     relative_to_root(&mut spec);
     Ok(Plan { root: tree.root, overlay: None, binds, spec, set_groups: many_users, cgroup })
 }
