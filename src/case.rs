@@ -15,7 +15,7 @@ use crate::{
 use async_trait::async_trait;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
 use std::{path::Path, sync::Arc, time::Duration};
-pub(crate) use subject::Crash;
+pub(crate) use subject::{Crash, OldManifests};
 pub use subject::{Rendered, Subject, Variant};
 
 /// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.
@@ -147,8 +147,11 @@ impl Case {
             if let Some(event) = case.event().filter(|event| event.spec().needs != Needs::Any) {
                 // The other events report why a set cannot be read.
                 let Ok((set, _)) = case.subject.needed().await else { continue };
-                let roles = Roles::of(&set);
-                if roles.redis.get(case.redis.unwrap_or(0)).is_none_or(|redis| unmet_need(&roles, redis, event).is_some()) {
+                let (roles, index) = (Roles::of(&set), case.redis.unwrap_or(0));
+                let is_new = |old: Rendered| old.is_ok_and(|old| old.counterpart(&set, index).is_none());
+                if roles.redis.get(index).is_none_or(|redis| unmet_need(&roles, redis, event).is_some())
+                    || event.spec().needs == Needs::OldManifests && case.subject.old().await.is_none_or(is_new)
+                {
                     continue;
                 }
             }
@@ -163,7 +166,7 @@ impl Case {
     }
 
     /// The events that its steps inject.
-    fn injected(&self) -> impl Iterator<Item = survival::Event> {
+    pub(crate) fn injected(&self) -> impl Iterator<Item = survival::Event> {
         self.scenario.steps.iter().filter_map(|step| step.value.strip_suffix(" happens to it")?.trim_matches(['"', '\'']).parse().ok())
     }
 

@@ -22,6 +22,9 @@ const MOST: u64 = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    /// Findings that `gate` lets pass in the change that adds the entry.
+    #[serde(default)]
+    pub accept: Vec<Acceptance>,
     /// Logins that the manifests do not hold.
     #[serde(default)]
     pub clients: Vec<login::ClientConfig>,
@@ -40,6 +43,22 @@ pub struct Config {
     /// Path → what `verify` requires of each Redis at or below it.
     #[serde(default)]
     pub limits: BTreeMap<PathBuf, PathLimits>,
+}
+
+/// A finding that the user has dealt with.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Acceptance {
+    pub(crate) finding: String,
+    #[serde(deserialize_with = "reason")]
+    pub(crate) reason: String,
+    /// Limits it to the manifests at or below this path, as the report names them.
+    pub(crate) path: Option<PathBuf>,
+}
+
+fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let reason = Some(String::deserialize(deserializer)?).filter(|reason| !reason.trim().is_empty());
+    reason.ok_or_else(|| serde::de::Error::custom("`reason` is empty"))
 }
 
 /// `--require`, `--max-outage` and `--max-loss` for one path.
@@ -110,7 +129,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `clients:` (a list of logins), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
+        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
     )]
     Invalid {
         /// File, line and column.
@@ -238,6 +257,7 @@ mod tests {
     #[case::unknown_placeholder("mcp:\n  minio:\n    environment:\n      A: '{hots}'\n", "c.yaml:", "unknown placeholder {hots}")]
     #[case::unquoted_placeholder("mcp:\n  minio:\n    environment:\n      A: {host}\n", "c.yaml:", "needs quotes")]
     #[case::no_time("limits:\n  k8s:\n    max-outage: soon\n", "c.yaml", "such as 15s")]
+    #[case::no_reason("accept:\n- {finding: a, reason: ' '}\n", "c.yaml", "`reason` is empty")]
     #[case::no_map("- a\n", "c.yaml:1:", "")]
     #[case::no_yaml("images: [\n", "c.yaml:", "")]
     #[case::same_key_twice("images: {}\nimages: {}\n", "c.yaml:2:1", "images")]

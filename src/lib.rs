@@ -43,6 +43,7 @@ pub mod target;
 pub mod time;
 #[doc(hidden)]
 pub mod traffic;
+mod trust;
 #[doc(hidden)]
 pub mod verdict;
 #[doc(hidden)]

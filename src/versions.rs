@@ -1,5 +1,6 @@
 //! Versions of a folder as git keeps them; it changes no file, index or branch of the repository.
 
+use crate::manifest::normal;
 use std::{
     ffi::OsStr,
     fmt, fs, io,
@@ -44,7 +45,7 @@ pub enum VersionError {
 /// A repository, seen from a folder in it.
 #[derive(Clone, Debug)]
 pub struct Repository {
-    top: PathBuf,
+    pub(crate) top: PathBuf,
     /// The way from there to the folder.
     pub below: PathBuf,
     /// It is in another one, of which a hook's variables speak.
@@ -167,9 +168,7 @@ impl Repository {
                     }
                 }
                 // The files of this machine are no part of the version.
-                Some((LINK, _))
-                    if there.canonicalize().is_ok_and(|target| !folder.canonicalize().is_ok_and(|folder| target.starts_with(folder))) =>
-                {
+                Some((LINK, _)) if leads_out(&there, folder)? => {
                     fs::remove_file(&there)?;
                     left_out.push(LeftOut { path: name, why: "is a link that leads out of the repository, and was not followed" });
                 }
@@ -178,6 +177,15 @@ impl Repository {
         }
         Ok(left_out)
     }
+}
+
+/// Whether a link leads out of the folder. One that leads nowhere now may do so where the run happens.
+fn leads_out(link: &Path, folder: &Path) -> io::Result<bool> {
+    let target = link.canonicalize().or_else(|_| {
+        let beside = link.parent().unwrap_or(folder).canonicalize()?;
+        Ok::<_, io::Error>(normal(&beside.join(fs::read_link(link)?)))
+    });
+    Ok(link.is_symlink() && !target?.starts_with(folder.canonicalize()?))
 }
 
 /// Something of a version that is not in its folder.

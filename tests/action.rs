@@ -11,6 +11,8 @@ use tempfile::TempDir;
 /// Stands for the program: it finds that writes are lost.
 const PROGRAM: &str = r#"#!/bin/sh
 printf '%s\n' "$*" >"$OUT/asked"
+echo '::warning::a folder of that name'
+[ ! -e "$OUT/crash" ] || exit 70
 for word; do
   case $word in
   markdown=*) printf '<!-- redis-conformance gate -->\nlost\n' >"${word#*=}" ;;
@@ -24,7 +26,7 @@ exit 1
 const GH: &str = r#"#!/bin/sh
 case "$*" in
 *--paginate*) cat "$OUT/comment" 2>/dev/null || true ;;
-*) printf '%s\n' "$*" >>"$OUT/written"; [ ! -e "$OUT/forbidden" ] ;;
+*) printf '%s\n' "$*" >>"$OUT/written"; cat "$(printf %s "$*" | sed 's/.*body=@//')" >"$OUT/body"; ! cat "$OUT/forbidden" >&2 2>/dev/null ;;
 esac
 "#;
 
@@ -76,7 +78,12 @@ fn a_pull_request_gets_notes_a_summary_and_one_comment() {
     let folder = scene();
     let output = run(folder.path());
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "::error file=redis.yaml,line=7::lost\n");
+    let log = String::from_utf8_lossy(&output.stdout);
+    let token = log.lines().next().and_then(|line| line.strip_prefix("::stop-commands::")).expect("commands are off");
+    assert_eq!(
+        log,
+        format!("::stop-commands::{token}\n::warning::a folder of that name\n::{token}::\n::error file=redis.yaml,line=7::lost\n")
+    );
     assert!(text(folder.path(), "asked").starts_with("gate --base abc --strict --report markdown="));
     assert!(text(folder.path(), "asked").ends_with(" -- k8s/$(touch bad) deploy\n"));
     assert_eq!(text(folder.path(), "summary"), "<!-- redis-conformance gate -->\nlost\n");
@@ -90,13 +97,27 @@ fn a_pull_request_gets_notes_a_summary_and_one_comment() {
     );
 }
 
-#[test]
-fn without_the_right_to_comment_the_result_is_the_same_and_says_so() {
+#[rstest::rstest]
+#[case("gh: Resource not accessible (HTTP 403)", "The job needs the permission")]
+#[case("gh: Bad Gateway (HTTP 502)", "gh: Bad Gateway")]
+fn a_comment_that_is_refused_leaves_the_result_and_says_why(#[case] refusal: &str, #[case] why: &str) {
     let folder = scene();
-    fs::write(folder.path().join("forbidden"), "").expect("written");
+    fs::write(folder.path().join("forbidden"), refusal).expect("written");
     let output = run(folder.path());
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.code() == Some(1) && told.contains("::notice::The comment could not be written."), "{told}");
+    assert!(output.status.code() == Some(1) && told.contains(&format!("::notice::The comment could not be written. {why}")), "{told}");
+}
+
+#[test]
+fn a_run_without_a_report_replaces_the_comment_of_its_job() {
+    let folder = scene();
+    fs::write(folder.path().join("comment"), "42\n").and_then(|()| fs::write(folder.path().join("crash"), "")).expect("written");
+    assert_eq!(run(folder.path()).status.code(), Some(70));
+    let body = text(folder.path(), "body");
+    assert!(
+        text(folder.path(), "written").contains("comments/42") && body.contains("not tested (exit 70)") && body.contains("<!-- job "),
+        "{body}"
+    );
 }
 
 #[test]

@@ -78,6 +78,16 @@ fn manifests_that_cannot_be_read_end_the_run_with_one_message(#[case] files: &[(
     ends_with_one_message(folder(files).path(), expected);
 }
 
+/// The progress thread once outlived the runtime in one of three such runs.
+#[test]
+fn a_refusal_is_never_followed_by_a_panic() {
+    let tree = folder(&[("empty.yaml", "")]);
+    for _ in 0..30 {
+        let told = text(&verify(tree.path(), &[&tree.path().join("empty.yaml").display().to_string()]).stderr);
+        assert!(told.contains("holds no Kubernetes object") && !told.contains("bug"), "{told}");
+    }
+}
+
 fn ends_with_one_message(manifests: &Path, expected: &[&str]) {
     let evidence = folder(&[]);
     let output = verify(evidence.path(), &["agentsmith", "--manifests", &manifests.display().to_string()]);

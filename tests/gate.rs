@@ -1,5 +1,14 @@
 //! `gate` over small histories: `fixtures/changes/` has a repository, the changes to it, and the right answer for each.
 
+#[path = "gate/coverage.rs"]
+mod coverage;
+#[path = "gate/reports.rs"]
+mod reports;
+#[path = "gate/trust.rs"]
+mod trust;
+#[path = "gate/upgrade.rs"]
+mod upgrade;
+
 use regex::RegexBuilder;
 use rstest::rstest;
 use std::{
@@ -42,31 +51,42 @@ fn change(shop: &Path, name: &str) {
 }
 
 fn gate(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
+    answer(&mut command(folder, arguments))
+}
+
+fn command(folder: &Path, arguments: &[&str]) -> Command {
     let mut gate = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
     // One cache for all tests: the base is the same for most.
     gate.env("XDG_CACHE_HOME", concat!(env!("CARGO_TARGET_TMPDIR"), "/gate"));
-    let Output { status, stdout, stderr } = gate.current_dir(folder).arg("gate").args(arguments).output().expect("the program starts");
+    gate.current_dir(folder).arg("gate").args(arguments);
+    gate
+}
+
+fn answer(gate: &mut Command) -> (Option<i32>, String) {
+    let Output { status, stdout, stderr } = gate.output().expect("the program starts");
     (status.code(), format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr)))
 }
 
-#[test]
-fn each_change_has_the_right_answer() {
-    let answers = fs::read_to_string(format!("{CHANGES}/ANSWERS.tsv")).expect("answers");
+#[rstest]
+#[case::with_all_events("ANSWERS.tsv", 20, &[])]
+#[case::rolled_out_over_data("ROLLOUTS.tsv", 10, &["--event", "upgrade"])]
+fn each_change_has_the_right_answer(#[case] table: &str, #[case] at_least: usize, #[case] arguments: &[&str]) {
+    let answers = fs::read_to_string(format!("{CHANGES}/{table}")).expect("answers");
     let answers: Vec<Vec<&str>> = answers.lines().skip(1).map(|line| line.split('\t').collect()).collect();
-    assert!(answers.len() >= 20, "only {} changes", answers.len());
+    assert!(answers.len() >= at_least, "only {} changes", answers.len());
     let wrong: Vec<String> = std::thread::scope(|scope| {
-        let answer = |all: &[Vec<&str>]| all.iter().filter_map(|answer| wrong(answer[0], answer[1], answer[2])).collect::<Vec<_>>();
-        let parts: Vec<_> = answers.chunks(answers.len().div_ceil(8)).map(|part| scope.spawn(move || answer(part))).collect();
+        let answer = |all: &[Vec<&str>]| all.iter().filter_map(|row| wrong(row[0], arguments, row[1], row[2])).collect::<Vec<_>>();
+        let parts: Vec<_> = answers.chunks(answers.len().div_ceil(6)).map(|part| scope.spawn(move || answer(part))).collect();
         parts.into_iter().flat_map(|part| part.join().expect("it ends")).collect()
     });
     assert!(wrong.is_empty(), "{} of {} are wrong:\n{}", wrong.len(), answers.len(), wrong.join("\n"));
 }
 
 /// What is wrong with the answer to a change, if anything.
-fn wrong(name: &str, exit: &str, words: &str) -> Option<String> {
+fn wrong(name: &str, arguments: &[&str], exit: &str, words: &str) -> Option<String> {
     let shop = shop();
     change(shop.path(), name);
-    let (code, told) = gate(shop.path(), &["--base", "main"]);
+    let (code, told) = gate(shop.path(), &[&["--base", "main"], arguments].concat());
     let words = RegexBuilder::new(words).case_insensitive(true).build().expect("an expression");
     let is_right = code == exit.parse().ok() && words.is_match(&told) && !told.contains("not-to-be-shown");
     // The working tree is the user's.
@@ -179,22 +199,47 @@ fn a_submodule_is_tested_where_it_is_there_and_named_where_it_is_not() {
     assert!(told.contains("vendor is a submodule that is not here"), "{told}");
 }
 
-/// Writes files, commits them on `main`, changes them on a branch, and gives the answer there.
-fn between(before: &[(&str, &str)], after: &[(&str, &str)], arguments: &[&str]) -> (Option<i32>, String) {
+/// Files with their texts. A file without a text is removed.
+type Files<'a> = &'a [(&'a str, &'a str)];
+
+/// The shop with some files on `main`, and others on the current branch. Scripts are executable.
+fn history(before: Files<'_>, after: Files<'_>) -> TempDir {
     let shop = shop();
-    let write = |files: &[(&str, &str)]| {
+    let write = |files: Files<'_>| {
         for (name, text) in files {
             let path = shop.path().join(name);
             fs::create_dir_all(path.parent().expect("a folder")).expect("made");
-            fs::write(path, text).expect("written");
+            if text.is_empty() { fs::remove_file(&path) } else { fs::write(&path, text) }.expect("written");
+            if text.starts_with("#!") {
+                succeeds(Command::new("chmod").arg("+x").arg(path));
+            }
         }
         git(shop.path(), &["add", "--all"]);
-        git(shop.path(), &["commit", "--quiet", "--message", "x"]);
+        git(shop.path(), &["commit", "--quiet", "--allow-empty", "--message", "x"]);
     };
     write(before);
     git(shop.path(), &["switch", "--quiet", "--create", "change"]);
     write(after);
-    gate(shop.path(), &[&["--base", "main", "--event", "container-killed"], arguments].concat())
+    shop
+}
+
+/// The arguments for one quick event.
+fn quick<'a>(arguments: &[&'a str]) -> Vec<&'a str> {
+    [&["--base", "main", "--event", "container-killed"], arguments].concat()
+}
+
+fn between(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i32>, String) {
+    gate(history(before, after).path(), &quick(arguments))
+}
+
+#[track_caller]
+fn expect((code, told): &(Option<i32>, String), exit: i32, words: &str) {
+    assert!(*code == Some(exit) && told.contains(words), "exit {code:?} instead of {exit}, must say {words:?}\n{told}");
+}
+
+/// `CLAIM` without any persistence.
+fn forgetful() -> String {
+    CLAIM.replace("'yes'", "'no', --save, ''")
 }
 
 const COMPOSE: &str = "services:\n  redis:\n    image: redis:7\n    command: redis-server /r.conf\n    volumes: ['../conf/r.conf:/r.conf', 'data:/data']\nvolumes: {data: {}}\n";

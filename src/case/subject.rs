@@ -39,6 +39,14 @@ pub(crate) struct Crash {
     pub(crate) places: Vec<Place>,
 }
 
+/// The manifests that run before an upgrade.
+#[derive(Clone, Debug)]
+pub(crate) struct OldManifests {
+    pub(crate) path: PathBuf,
+    /// They hold their own version of the objects of `--with`.
+    pub(crate) is_supplied: bool,
+}
+
 /// A system whose manifests are rendered at most once.
 #[derive(Debug)]
 pub struct Subject {
@@ -48,6 +56,7 @@ pub struct Subject {
     pub(crate) config: Config,
     /// Manifests that supply what the system's own do not contain, such as Secrets.
     with: Vec<PathBuf>,
+    old: Option<OldManifests>,
     supplied: OnceCell<Rendered>,
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
     remarks: std::sync::Mutex<BTreeSet<String>>,
@@ -66,15 +75,16 @@ impl Subject {
     /// The same, with manifests that supply what the system's own do not contain.
     #[must_use]
     pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
-        Self::configured(system, with, Config::default())
+        Self::configured(system, with, None, Config::default())
     }
 
     /// The same, with the user's config file.
-    pub(crate) fn configured(system: System, with: Vec<PathBuf>, config: Config) -> Arc<Self> {
+    pub(crate) fn configured(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config) -> Arc<Self> {
         Arc::new(Self {
             system,
             config,
             with,
+            old,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
             remarks: std::sync::Mutex::default(),
@@ -142,6 +152,21 @@ impl Subject {
             Ok((Arc::new(relevant.set), relevant.left_alone))
         });
         needed.await.clone()
+    }
+
+    /// What Redis needs of the manifests that run before an upgrade; `None` if none were named.
+    pub(crate) async fn old(&self) -> Option<Rendered> {
+        let OldManifests { path, is_supplied } = self.old.as_ref()?;
+        let needed = async {
+            let mut set = self.render(path).await?.as_ref().clone();
+            for path in self.with.iter().filter(|_| !is_supplied) {
+                let with = self.render(path).await?;
+                set.objects.retain(|object| with.get(&object.key()).is_none());
+                set.objects.extend(with.objects.iter().cloned());
+            }
+            Ok(Arc::new(set.relevant(&Roles::of(&set)).set))
+        };
+        Some(needed.await)
     }
 
     /// Whether the set that is applied was made from a Docker Compose file.

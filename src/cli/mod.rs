@@ -123,7 +123,7 @@ impl Arguments {
     fn outside(&self) -> ExitCode {
         let style = Style::of(&io::stdout(), self.color);
         let done = match &self.command {
-            Command::Verify(verify) => verify.check(self).and_then(|()| self.run(&verify.what)),
+            Command::Verify(verify) => verify.check(self).and_then(|()| self.run(&verify.what())),
             Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything())),
             Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what)),
             Command::Gate(gate) => gate.run(self).map(Into::into),

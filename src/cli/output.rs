@@ -1,6 +1,7 @@
 //! Writes to standard output and error; a reader who has gone away is no error.
 
 use super::Problem;
+use crate::report::inert;
 use anyhow::Context as _;
 use std::io::{self, Write};
 
@@ -19,7 +20,7 @@ pub(super) fn print(text: &str) -> Result<(), Problem> {
 /// Writes a line to standard error. Where that fails there is nobody left to tell.
 pub(super) fn tell(line: &str) {
     let mut out = io::stderr().lock();
-    if writeln!(out, "{line}").is_err() {
+    if writeln!(out, "{}", inert(line)).is_err() {
         tracing::debug!("standard error is closed");
     }
 }

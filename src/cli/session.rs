@@ -59,9 +59,12 @@ impl Session {
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
-        let session = Self { id, clock, subjects, runner, runtime, progress: Some(progress), cancel };
-        session.read_manifests()?;
-        session.prepare()?;
+        let mut session = Self { id, clock, subjects, runner, runtime, progress: Some(progress), cancel };
+        if let Err(problem) = session.read_manifests().and_then(|()| session.prepare()) {
+            // The progress thread uses the runtime, which ends with the session.
+            session.finish();
+            return Err(problem);
+        }
         Ok(session)
     }
 
@@ -72,6 +75,9 @@ impl Session {
                 && !error.is_a_finding()
             {
                 return Err(anyhow::Error::new(error).into());
+            }
+            if let Some(Err(error)) = self.wait_for(subject.old()) {
+                return Err(anyhow::Error::new(error).context("the manifests of --from cannot be read").into());
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use super::{
     what::What,
 };
 use crate::{
-    case::Case,
+    case::{Case, OldManifests},
     report::{FORMATS, Format, Purpose, Run, Style, nearby},
     run::Keeping,
     spec::{Scenario, Tags},
@@ -20,7 +20,7 @@ use clap::{
     Args,
     builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
 };
-use std::io;
+use std::{io, path::PathBuf};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
 #[derive(Debug, Args)]
@@ -32,11 +32,22 @@ Examples:
   # Test your manifests against the guarantees of a system
   redis-conformance verify mcp --manifests path/to/k8s
 
+  # Test a change over the data of the manifests that run today
+  redis-conformance verify new/k8s --from old/k8s
+
   # Test one guarantee and write a report for CI
   redis-conformance verify mcp --guarantee MCP-P5 --report junit=report.xml")]
 pub(super) struct Verify {
     #[command(flatten)]
-    pub(super) what: What,
+    what: What,
+
+    /// Also test the upgrade from these older manifests: deploy them, write data, and apply the tested ones over them.
+    #[arg(long, value_name = "OLD")]
+    from: Option<PathBuf>,
+
+    /// The manifests of --from already hold their version of the objects of --with. `gate` sets this.
+    #[arg(long, hide = true, requires = "from")]
+    from_supplied: bool,
 
     /// Run only scenarios with matching tags, such as "not @long" or "@long and not @disruptive".
     #[arg(long, value_name = "EXPRESSION")]
@@ -92,10 +103,25 @@ fn crowded(verdict: &Verdict) -> Option<String> {
 }
 
 impl Verify {
+    /// What is tested, with the manifests of `--from`.
+    pub(super) fn what(&self) -> What {
+        let mut what = self.what.clone();
+        what.old = self.from.clone().map(|path| OldManifests { path, is_supplied: self.from_supplied });
+        what
+    }
+
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
         let config = arguments.config()?;
-        self.what.names(&config)?;
+        let names = self.what.names(&config)?;
+        match &self.from {
+            Some(old) if !old.exists() => return Err(Problem::usage(format!("--from: {} does not exist", old.display()))),
+            Some(_) if names.len() > 1 => return Err(Problem::usage("--from needs exactly one path to upgrade to")),
+            None if self.events.iter().chain(&self.required).any(|event| *event == Event::Upgrade) => {
+                return Err(Problem::usage("the event upgrade needs the manifests that run before it: add --from OLD"));
+            }
+            _ => {}
+        }
         limits::check(&config)?;
         if let Some(event) = self.required.iter().find(|event| !self.events.is_empty() && !self.events.contains(event)) {
             return Err(Problem::usage(format!("--require {event} needs that event: add --event {event}")));
@@ -105,7 +131,7 @@ impl Verify {
 
     /// The files that reports go to.
     #[cfg(feature = "docker")]
-    pub(super) fn report_files(&self) -> Vec<std::path::PathBuf> {
+    pub(super) fn report_files(&self) -> Vec<PathBuf> {
         self.reports.iter().map(|report| report.path.clone()).collect()
     }
 
@@ -113,22 +139,27 @@ impl Verify {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
-        let mut session =
-            Session::open(&self.what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
+        let what = self.what();
+        let mut session = Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         let cases = Case::of(&session.subjects, repeat, |guarantee, scenario| {
             self.takes_event(scenario) && self.what.takes(guarantee) && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
         let cases = session.wait_for(Case::for_each_redis(cases));
         // An event that was asked for gets an answer, even if it cannot happen.
-        let cases = if self.events.is_empty() { session.wait_for(Case::applicable(cases)) } else { cases };
+        let (asked, others) =
+            cases.into_iter().partition::<Vec<_>, _>(|case| !self.events.is_empty() && case.event() != Some(Event::Upgrade));
+        let cases = [asked, session.wait_for(Case::applicable(others))].concat();
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
         verdict.remarks.extend(crowded(&verdict));
         let took = session.finish();
-        let mut run = session.run(&self.what, arguments.config.as_deref(), took, verdict);
+        let mut run = session.run(&what, arguments.config.as_deref(), took, verdict);
         (run.strict, run.required) = (self.strict, self.required.clone());
         run.limited_by.extend(self.selection());
+        if self.from.is_some() && self.events.is_empty() && !cases.iter().flat_map(Case::injected).any(|event| event == Event::Upgrade) {
+            run.unmeasured = Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
+        }
         self.limits.enforce(&mut run, &session, &config, |event| self.events.is_empty() || self.events.contains(&event));
         let reported = self.report(&run, arguments);
         if reported.is_ok() {

@@ -6,7 +6,7 @@ use super::{
     target::Place,
 };
 use crate::{
-    case::Subject,
+    case::{OldManifests, Subject},
     config::Config,
     manifest::{self, STANDARD_INPUT},
     spec::{BUILT_IN, Document, System, SystemError},
@@ -54,6 +54,9 @@ pub(super) struct What {
     /// Folder for the logs and other evidence of each run.
     #[arg(long, value_name = "DIR", default_value = EVIDENCE)]
     pub(super) evidence: PathBuf,
+
+    #[arg(skip)]
+    pub(super) old: Option<OldManifests>,
 }
 
 /// A path from the command line, on which `-` is standard input.
@@ -96,7 +99,7 @@ impl What {
     /// The manifests that the command line names: files, folders and standard input.
     #[cfg(feature = "docker")]
     pub(super) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
-        let named = self.names.iter().map(PathBuf::from).chain(self.manifests.clone());
+        let named = self.names.iter().map(PathBuf::from).chain(self.manifests.clone()).chain(self.old.iter().map(|old| old.path.clone()));
         named.filter(|path| path.exists())
     }
 
@@ -135,15 +138,44 @@ impl What {
         &self.names
     }
 
-    /// The same for a copy of the folder `here`. Files that are not in the copy are those of the folder, and evidence goes there.
-    pub(super) fn within(&self, copy: &Path, here: &Path) -> Self {
-        let found = |path: &PathBuf| if copy.join(path).exists() { path.clone() } else { here.join(path) };
+    /// The same with the paths that `map` gives for each.
+    pub(super) fn with_paths(&self, map: impl Fn(&Path) -> PathBuf) -> Self {
         Self {
-            with: self.with.iter().map(found).collect(),
-            values: self.values.iter().map(found).collect(),
+            names: self.names.iter().map(|name| map(Path::new(name)).display().to_string()).collect(),
+            manifests: self.manifests.as_deref().map(&map),
+            with: self.with.iter().map(|path| map(path)).collect(),
+            values: self.values.iter().map(|path| map(path)).collect(),
+            ..self.clone()
+        }
+    }
+
+    /// The same for a copy of the folder `here`. A file that is only in the `other` copy is left out; one in neither is that of `here`.
+    pub(super) fn within(&self, copy: &Path, other: &Path, here: &Path) -> Self {
+        let found = |path: &PathBuf| match (copy.join(path).exists(), other.join(path).exists()) {
+            (true, _) => Some(path.clone()),
+            (false, true) => None,
+            (false, false) => Some(here.join(path)),
+        };
+        Self {
+            with: self.with.iter().filter_map(found).collect(),
+            values: self.values.iter().filter_map(found).collect(),
             evidence: here.join(&self.evidence),
             ..self.clone()
         }
+    }
+
+    /// The same for the events of a path, without a system's manifests and guarantees.
+    pub(super) fn of_a_path(&self) -> Self {
+        Self { manifests: None, guarantees: Vec::new(), ..self.clone() }
+    }
+
+    pub(super) fn manifests_given(&self) -> Option<&Path> {
+        self.manifests.as_deref()
+    }
+
+    /// The files of `--with` and `--values`, which may belong to any set.
+    pub(super) fn shared_files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.with.iter().chain(&self.values)
     }
 
     /// The arguments beside the names by which `verify` comes to the same verdict.
@@ -176,7 +208,8 @@ impl What {
         let manifests = self.manifests.iter().map(|path| ("--manifests", path.as_path()));
         let with = self.with.iter().map(|path| ("--with", path.as_path()));
         let values = self.values.iter().map(|path| ("--values", path.as_path()));
-        let paths = manifests.chain(config.map(|path| ("--config", path))).chain(with).chain(values);
+        let old = self.old.iter().map(|old| ("--from", old.path.as_path()));
+        let paths = manifests.chain(old).chain(config.map(|path| ("--config", path))).chain(with).chain(values);
         paths.flat_map(|(name, path)| [name.to_owned(), path.display().to_string()]).chain(self.place.chosen_by()).collect()
     }
 
@@ -248,7 +281,7 @@ impl What {
                 return Err(Problem::usage(format!("{} has no guarantee {wanted}; {hint}", names.join(" and "))));
             }
         }
-        Ok(systems.into_iter().map(|system| Subject::configured(system, self.with.clone(), config.clone())).collect())
+        Ok(systems.into_iter().map(|system| Subject::configured(system, self.with.clone(), self.old.clone(), config.clone())).collect())
     }
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<System, Problem> {

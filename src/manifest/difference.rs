@@ -1,6 +1,6 @@
 //! What differs between two sets, field by field.
 
-use super::{ManifestSet, ObjectKey, pointer};
+use super::{ManifestSet, ObjectKey, Roles, pointer, roles::ContainerId};
 use serde_json::Value;
 use std::{collections::BTreeSet, fmt};
 
@@ -39,6 +39,26 @@ impl ManifestSet {
             compare(&key, "", self.get(&key).map(|object| &object.json), other.get(&key).map(|object| &object.json), &mut found);
         }
         found
+    }
+
+    /// The index of the Redis in this set that becomes the one at `index` of the `new` set; `None` if that one is added.
+    pub(crate) fn counterpart(&self, new: &Self, index: usize) -> Option<usize> {
+        let ids = |set| Roles::of(set).redis.into_iter().map(|redis| redis.server.id).collect::<Vec<_>>();
+        let (old, new) = (ids(self), ids(new));
+        let alike: [fn(&ContainerId, &ContainerId) -> bool; 4] = [
+            |old, new| (&old.workload, &old.name) == (&new.workload, &new.name),
+            |old, new| old.workload == new.workload,
+            |old, new| old.workload.name == new.workload.name,
+            |_, _| true,
+        ];
+        let mut matched: Vec<Option<usize>> = vec![None; new.len()];
+        for is_alike in alike {
+            for (at, redis) in new.iter().enumerate() {
+                matched[at] =
+                    matched[at].or((0..old.len()).find(|known| !matched.contains(&Some(*known)) && is_alike(&old[*known], redis)));
+            }
+        }
+        *matched.get(index)?
     }
 }
 

@@ -69,6 +69,14 @@ pub enum ManifestError {
         /// What is wrong with it, and the remedy.
         words: String,
     },
+    /// An untrusted change refers to something outside its repository.
+    #[error("{place}: {words}")]
+    Outside {
+        /// The reference.
+        place: Place,
+        /// What it leads to, and the remedy.
+        words: String,
+    },
     /// A Helm chart, which is no manifest before it is rendered, and no `helm` to do so.
     #[error("{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it, or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and give that file", chart = .chart.display())]
     Chart {
@@ -125,6 +133,7 @@ impl ManifestError {
             | Self::NotYaml { place, .. }
             | Self::NotAnObject { place, .. }
             | Self::Compose { place, .. }
+            | Self::Outside { place, .. }
             | Self::Chart { place, .. } => place.clone(),
             Self::Missing { path }
             | Self::Unreadable { path, .. }

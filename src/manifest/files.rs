@@ -64,6 +64,11 @@ pub(super) struct Tree {
 
 /// Walks a folder.
 pub(super) fn walk(top: &Path) -> Result<Tree, ManifestError> {
+    walk_into(top, |name| !name.starts_with('.'))
+}
+
+/// Walks a folder and those below it whose names `enters` takes.
+pub(super) fn walk_into(top: &Path, enters: fn(&str) -> bool) -> Result<Tree, ManifestError> {
     let mut tree = Tree::default();
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -73,7 +78,7 @@ pub(super) fn walk(top: &Path) -> Result<Tree, ManifestError> {
             let kind = entry.file_type().map_err(unreadable)?;
             let path = entry.path();
             if kind.is_dir() {
-                if !entry.file_name().to_string_lossy().starts_with('.') {
+                if enters(&entry.file_name().to_string_lossy()) {
                     folders.push(path);
                 }
             } else if is_manifest_name(&path) {
@@ -101,7 +106,7 @@ pub(super) fn walk(top: &Path) -> Result<Tree, ManifestError> {
     Ok(tree)
 }
 
-fn is_manifest_name(path: &Path) -> bool {
+pub(super) fn is_manifest_name(path: &Path) -> bool {
     path.extension().is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension.eq_ignore_ascii_case(known)))
 }
 
@@ -116,7 +121,7 @@ pub(super) fn is_kustomization_file(path: &Path) -> bool {
 }
 
 /// The path without `.` and `..`, by its words alone.
-pub(super) fn normal(path: &Path) -> PathBuf {
+pub(crate) fn normal(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {
         match part {

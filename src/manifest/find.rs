@@ -1,8 +1,10 @@
 //! Finds the manifest sets of a whole repository that have a Redis, or may have one.
 
 use super::{
-    ManifestError, ManifestSet, Roles, files,
-    kustomization::home,
+    ManifestError, ManifestSet, Roles,
+    concern::{is_compose, is_of_tools, mentions_redis},
+    files::{self, Tree},
+    kustomization::{Kustomization, home},
     load::{kustomizations, rendered_charts},
 };
 use std::path::{Path, PathBuf};
@@ -16,44 +18,58 @@ pub struct Found {
     pub home: PathBuf,
 }
 
-/// The kustomizations that no other one refers to, the charts, the Docker Compose files, and the folders with a Redis in a file of their own.
+/// A kustomization in a folder of such a name is only for others to build on.
+const BASES: [&str; 4] = ["base", "bases", "common", "components"];
+
+/// The kustomizations except for bases, the charts, the Docker Compose files, and the folders with a Redis in a file of their own.
 /// Those of the first two kinds may turn out to have none.
 ///
 /// # Errors
 /// A folder or a kustomization cannot be read.
 pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
-    let tree = files::walk(top)?;
+    let tree = files::walk_into(top, |name| !is_of_tools(name))?;
     let (roots, referred) = kustomizations(&tree)?;
-    let charts = rendered_charts(&tree)?;
-    let mut all: Vec<Found> = roots.into_iter().map(|path| Found { home: home(&path), path }).collect();
+    let (mut all, mut inflating) = (Vec::new(), Vec::new());
+    for folder in &tree.kustomizations {
+        let object = Kustomization::read(folder)?.map(|kustomization| kustomization.object);
+        let is_base = folder.strip_prefix(top).unwrap_or(folder).iter().any(|name| BASES.iter().any(|base| name == *base));
+        if roots.contains(folder) || !is_base && object.as_ref().is_some_and(|object| object.kind() != "Component") {
+            all.push(Found { home: home(folder), path: folder.clone() });
+        }
+        inflating.extend(object.and_then(|object| object.at("/helmCharts").map(|_| folder.clone())));
+    }
+    let charts = rendered_charts(&Tree { kustomizations: inflating, charts: tree.charts.clone(), files: Vec::new() })?;
     all.extend(charts.iter().map(|path| Found { path: path.clone(), home: path.clone() }));
     let is_owned = |file: &Path| {
-        referred.contains(&files::normal(file)) || tree.kustomizations.iter().chain(&charts).any(|folder| file.starts_with(folder))
+        referred.contains(&files::normal(file)) || files::is_kustomization_file(file) || charts.iter().any(|chart| file.starts_with(chart))
     };
     let mut plain: Vec<PathBuf> = Vec::new();
     for file in tree.files.iter().filter(|file| !is_owned(file)) {
         // A file that cannot be read is told where it is tested.
-        let Ok(text) = files::read_text(file) else { continue };
-        let small = text.to_ascii_lowercase();
-        if !["redis", "valkey"].iter().any(|name| small.contains(name)) {
-            continue;
-        }
+        let Some(text) = files::read_text(file).ok().filter(|text| mentions_redis(text)) else { continue };
         let folder = file.parent().unwrap_or(top);
-        let is_alone = folder != top && !all.iter().any(|found| found.path.starts_with(folder));
-        let is_compose = text.lines().any(|line| line.starts_with("services:"));
-        let has_redis = ManifestSet::parse(&text, file).map_or(true, |set| !Roles::of(&set).redis.is_empty());
+        let is_alone = folder != top
+            && !tree.kustomizations.iter().chain(&charts).any(|other| other.starts_with(folder))
+            && !referred.range(files::normal(folder)..).next().is_some_and(|other| other.starts_with(files::normal(folder)));
+        let has_redis = || ManifestSet::parse(&text, file).map_or(text.contains("kind:"), |set| !Roles::of(&set).redis.is_empty());
         // Docker Compose reads it with the file beside it.
         let is_override = file.file_stem().is_some_and(|name| name.to_string_lossy().ends_with(".override"));
-        match (is_compose, has_redis) {
-            (true, _) if is_override => {}
-            (true, _) => plain.push(file.clone()),
-            (false, true) => plain.push(if is_alone { folder.to_owned() } else { file.clone() }),
-            (false, false) => {}
+        match is_compose(&text) {
+            true if is_override => {}
+            true => plain.push(file.clone()),
+            false if has_redis() => plain.push(if is_alone { folder.to_owned() } else { file.clone() }),
+            false => {}
         }
     }
     plain.sort();
-    // A folder comes with all below it.
-    plain.dedup_by(|path, above| path.starts_with(&*above));
+    // A folder comes with all below it, except for hidden folders and Compose files.
+    let folders = plain.clone();
+    let is_within = |path: &Path, above: &Path| {
+        let is_hidden = |below: &Path| below.iter().any(|name| name.to_string_lossy().starts_with('.'));
+        path != above && path.is_dir() && path.strip_prefix(above).is_ok_and(|below| !is_hidden(below))
+    };
+    plain.dedup();
+    plain.retain(|path| !folders.iter().any(|above| is_within(path, above)));
     // They name objects and files that may lie anywhere.
     all.extend(plain.into_iter().map(|path| Found { home: top.to_owned(), path }));
     all.sort();
@@ -92,6 +108,23 @@ mod tests {
             [("k8s/overlays/a/kustomization.yaml", overlay), ("k8s/overlays/b/kustomization.yaml", overlay), ("k8s/cache.yaml", REDIS)];
         let expected = ["k8s/cache.yaml", "k8s/overlays/a", "k8s/overlays/b", "redis.yaml"];
         assert_eq!(found(&[files, overlays].concat()), expected);
+    }
+
+    #[test]
+    fn overlays_in_the_middle_hidden_folders_and_unlisted_files_are_sets() {
+        let files = [
+            ("kustomization.yaml", "resources: [dev]\n"),
+            ("dev/kustomization.yaml", "resources: [../prod]\n"),
+            ("prod/kustomization.yaml", "resources: [../base]\n"),
+            ("base/kustomization.yaml", "resources: [r.yaml]\n"),
+            ("base/r.yaml", REDIS),
+            ("redis/r.yaml", REDIS),
+            ("redis/.old/r.yaml", REDIS),
+            (".k8s/r.yaml", REDIS),
+            (".github/r.yaml", REDIS),
+            ("config/services.yaml", "services:\n  Redis:\n    class: Redis\n"),
+        ];
+        assert_eq!(found(&files), ["", ".k8s", "dev", "prod", "redis", "redis/.old"]);
     }
 
     #[test]

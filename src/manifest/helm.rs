@@ -6,20 +6,24 @@ use std::{
     collections::{BTreeMap, HashMap},
     ffi::OsString,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 /// The files of `--values`, which hold for every chart of the run.
-static VALUES: OnceLock<Vec<PathBuf>> = OnceLock::new();
+static VALUES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
-/// Takes the files that replace values of charts; the first call counts.
+/// Takes the files that replace values of the charts that are rendered from now on.
 pub fn take_values(files: &[PathBuf]) {
-    VALUES.get_or_init(|| files.to_vec());
+    *VALUES.lock().unwrap_or_else(PoisonError::into_inner) = files.to_vec();
+}
+
+fn given_values() -> Vec<PathBuf> {
+    VALUES.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// The files from which a chart takes its values.
 pub(super) fn values_files(chart: &Path) -> Vec<PathBuf> {
-    std::iter::once(chart.join("values.yaml")).chain(VALUES.get().into_iter().flatten().cloned()).collect()
+    std::iter::once(chart.join("values.yaml")).chain(given_values()).collect()
 }
 
 /// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
@@ -46,7 +50,7 @@ pub(super) async fn render(chart: &Path) -> Result<ManifestSet, ManifestError> {
     let described = yaml::embedded(&files::read_text(&about)?).unwrap_or_default();
     let name = described["name"].as_str().unwrap_or("release-name");
     let mut arguments: Vec<OsString> = vec!["template".into(), name.into(), chart.into()];
-    arguments.extend(VALUES.get().into_iter().flatten().flat_map(|file| [OsString::from("--values"), OsString::from(file)]));
+    arguments.extend(given_values().into_iter().flat_map(|file| [OsString::from("--values"), OsString::from(file)]));
     let refused = |words: &str| {
         let words = Quoted::by_values(values_files(chart).iter().map(PathBuf::as_path)).told(words);
         ManifestError::Kustomize { path: files::normal(&about), words }

@@ -5,6 +5,7 @@ use super::{
     json::{every_text, list, text},
     yaml,
 };
+use crate::trust;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -61,6 +62,34 @@ impl Kustomization {
         Ok(found)
     }
 
+    /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.
+    pub(super) fn check_references(folder: &Path) -> Result<(), ManifestError> {
+        let (mut folders, mut seen) = (vec![files::normal(folder)], BTreeSet::new());
+        while let Some(folder) = folders.pop() {
+            let Some(file) = files::kustomization_in(&folder).filter(|_| seen.insert(folder.clone())) else { continue };
+            check_size(&file)?;
+            let Some(kustomization) = Self::read(&folder)? else { continue };
+            let fields = ["resources", "bases", "components", "generators", "transformers", "validators"];
+            for (at, entry) in fields.iter().flat_map(|field| kustomization.object.items_at(&format!("/{field}"))) {
+                let written = entry.as_str().unwrap_or_default();
+                let path = files::normal(&folder.join(written));
+                // Kustomize fetches anything that is no file, with the logins of this machine.
+                let is_remote = !path.exists() && !written.contains('\n') && (written.contains(':') || written.contains("github.com"));
+                if !(if is_remote { trust::admits_reference(repository_of(written)) } else { trust::admits_path(&path) }) {
+                    let place = kustomization.object.place_of(&at);
+                    return Err(ManifestError::Outside { place, words: trust::outside_message(Path::new(written)) });
+                }
+                folders.extend(path.is_dir().then_some(path));
+            }
+            kustomization
+                .references()
+                .iter()
+                .filter(|path| path.is_file() && trust::is_inside(path))
+                .try_for_each(|path| check_size(path))?;
+        }
+        Ok(())
+    }
+
     /// Every file and folder that any word in it leads to.
     pub(super) fn references(&self) -> BTreeSet<PathBuf> {
         let mut words = Vec::new();
@@ -102,6 +131,24 @@ impl Kustomization {
             }
         }
         patches
+    }
+}
+
+/// A remote base without its `?ref=`, so that a change may pick another version of it.
+fn repository_of(url: &str) -> &str {
+    url.split('?').next().unwrap_or(url)
+}
+
+/// Refuses a YAML file whose aliases expand beyond the limits. Kustomize reports every other mistake.
+fn check_size(file: &Path) -> Result<(), ManifestError> {
+    let text = match files::read_text(file) {
+        Ok(text) if text.contains('&') && text.contains('*') => text,
+        Err(large @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => return Err(large),
+        _ => return Ok(()),
+    };
+    match yaml::read(&text, &Arc::new(files::normal(file))) {
+        Err(error) if error.words.contains("more than ") => Err(ManifestError::NotYaml { place: error.place, words: error.words }),
+        _ => Ok(()),
     }
 }
 

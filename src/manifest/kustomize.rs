@@ -18,6 +18,7 @@ use std::{
 /// folder that comes with the output.
 pub(super) async fn render(folder: &Path) -> Result<(Output, PathBuf), ManifestError> {
     let program = Program::find().ok_or_else(|| ManifestError::NoKustomize { path: folder.to_owned() })?;
+    Kustomization::check_references(folder)?;
     let unreadable = |cause| ManifestError::Unreadable { path: folder.to_owned(), cause };
     let target = folder.canonicalize().map_err(unreadable)?;
     let wrapper = Wrapper::around(&target).map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;

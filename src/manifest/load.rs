@@ -116,16 +116,16 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 /// What is to be read for a path.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Plan {
+pub(super) struct Plan {
     /// The folder that kustomize renders, as the user would name it.
-    kustomization: Option<PathBuf>,
+    pub(super) kustomization: Option<PathBuf>,
     /// The charts that helm renders.
-    charts: Vec<PathBuf>,
+    pub(super) charts: Vec<PathBuf>,
     /// Files to be read as they are.
-    files: Vec<PathBuf>,
+    pub(super) files: Vec<PathBuf>,
 }
 
-fn plan(path: &Path) -> Result<Plan, ManifestError> {
+pub(super) fn plan(path: &Path) -> Result<Plan, ManifestError> {
     let only = |file: &Path| Plan { files: vec![file.to_owned()], ..Plan::default() };
     let kustomization = |folder: &Path| Plan { kustomization: Some(folder.to_owned()), ..Plan::default() };
     let about = match std::fs::metadata(path) {

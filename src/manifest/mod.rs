@@ -2,6 +2,7 @@
 
 mod compat;
 pub(crate) mod compose;
+mod concern;
 mod difference;
 mod encoding;
 mod error;
@@ -37,6 +38,7 @@ mod secrets;
 #[doc(hidden)]
 pub mod selector;
 mod set;
+mod sources;
 mod stand_in;
 mod tree;
 mod workload;
@@ -62,12 +64,14 @@ pub use self::{
     workload::{Container, Workload},
     yaml::embedded,
 };
+pub(crate) use concern::{Concern, is_compose, values_differences};
 pub use error::ManifestError;
-pub(crate) use files::kustomization_in;
+pub(crate) use files::{kustomization_in, normal};
 pub(crate) use kustomization::neighbourhood;
 pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+pub(crate) use sources::sources;
 use std::{
     collections::BTreeMap,
     fmt,

@@ -1,6 +1,7 @@
 //! Runs the programs that render manifests, kustomize and helm; it knows the form of their words and not what they mean.
 
 use super::ManifestError;
+use crate::trust::{self, Environment};
 use std::{ffi::OsStr, path::Path, process::Stdio, time::Duration};
 
 /// Such a program may fetch from the network; beyond this it hangs.
@@ -20,7 +21,19 @@ pub(super) async fn run(
     program: &Path,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
 ) -> Result<Result<Output, String>, ManifestError> {
+    run_with(program, arguments, trust::environment()).await
+}
+
+/// The same with only these variables; `None` passes on all.
+pub(super) async fn run_with(
+    program: &Path,
+    arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
+    environment: Option<Environment>,
+) -> Result<Result<Output, String>, ManifestError> {
     let mut command = tokio::process::Command::new(program);
+    if let Some(environment) = environment {
+        command.env_clear().envs(environment);
+    }
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let Ok(output) = tokio::time::timeout(LIMIT, command.output()).await else {
         return Ok(Err(format!("{} did not end within {} s", program.display(), LIMIT.as_secs())));

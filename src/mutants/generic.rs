@@ -64,4 +64,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "dir /data", "dir /tmp")),
         killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
     },
+    Mutant {
+        name: "new-folder-on-the-claim",
+        guarantee: "GEN-9",
+        what: "the claim gets a subPath: every restart keeps the data, and this change does not",
+        change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/subPath"), json!("redis"))),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "looks for its data in /redis" },
+    },
 ];

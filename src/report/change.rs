@@ -4,18 +4,23 @@ use super::{
     Style,
     diagnostic::{self, references},
     json::{SCHEMA, exit, tool},
-    style::{Paint, harmless},
+    style::{Paint, harmless, inert},
 };
 use crate::verdict::{
-    Exit,
+    Exit, Reported,
     change::{Change, Changes, Found, Turn},
     survival::{Event, Fate},
 };
 use serde_json::json;
-use std::fmt::Write as _;
+use std::{fmt::Write as _, path::PathBuf};
 
 /// By this line a comment is found again, so that the next run replaces it.
 const MARK: &str = "<!-- redis-conformance gate -->";
+
+/// GitHub refuses a comment of more than 65,536 characters.
+const LONGEST_COMMENT: usize = 60_000;
+/// Characters of a comment's heading.
+const LONGEST_HEADING: usize = 300;
 
 /// So many columns are for events; a longer list has a line of its own.
 const WIDEST: usize = 40;
@@ -31,6 +36,8 @@ pub struct Compared {
     pub command: String,
     /// Nothing bad may pass.
     pub strict: bool,
+    /// The folder from which paths are given, relative to the top of the repository.
+    pub folder: PathBuf,
     /// What came out.
     pub changes: Changes,
 }
@@ -45,6 +52,12 @@ pub(super) fn turned(change: &Change) -> String {
     };
     let (before, after) = (told(change.before), if change.is_blocked() { "BLOCKED".into() } else { told(change.after) });
     match change.turn {
+        Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
+        Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
+        Turn::Accepted => format!("ACCEPTED; {after}"),
+        Turn::Unknown if before == after && change.after != Some(Found::Fate(Fate::NotTried)) && !change.findings.is_empty() => {
+            "not tested".into()
+        }
         Turn::Worse if !change.fate_got_worse() => format!("NEW ERROR; {after}"),
         Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
         Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
@@ -96,7 +109,7 @@ fn rows(changes: &[&Change], is_all: bool) -> Vec<Row> {
 fn paint(turn: Turn) -> Paint {
     match turn {
         Turn::Worse => Paint::Bad,
-        Turn::Unknown | Turn::Gone | Turn::NewAndBad | Turn::AsBad => Paint::Odd,
+        Turn::Unknown | Turn::Gone | Turn::NewAndBad | Turn::AsBad | Turn::Accepted => Paint::Odd,
         Turn::Better | Turn::New => Paint::Good,
         Turn::Same => Paint::Quiet,
     }
@@ -166,8 +179,8 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let ending = changes.exit(compared.strict);
     let paint = if ending.exit == Exit::Conformant { Paint::Good } else { Paint::Bad };
     let _ = writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
-    let _ = writeln!(out, "{} (exit {}): {}", style.paint(paint, ending.exit.to_string()), ending.exit.code(), ending.reason);
-    out
+    let _ = writeln!(out, "{} (exit {}): {}", style.paint(paint, ending.exit.to_string()), ending.exit.code(), harmless(&ending.reason));
+    inert(&out)
 }
 
 /// For a comment on a merge request: one table of what differs.
@@ -179,7 +192,16 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         Exit::Violated => "❌",
         _ => "⚠️",
     };
-    let mut out = format!("{MARK}\n### {sign} Redis: {}\n", plain(&ending.reason));
+    let heading = Style::cut(ending.reason.lines().next().unwrap_or_default(), LONGEST_HEADING);
+    let mut out = format!("{MARK}\n### {sign} Redis: {}\n", plain(&heading));
+    if changes.error.is_some() {
+        let _ = writeln!(out, "\nThe change was not tested: {}", plain(&ending.reason));
+    }
+    for Reported { finding, .. } in &changes.findings {
+        if let Some(reason) = &finding.accepted {
+            let _ = writeln!(out, "\n**Accepted** for {}: {}, because: {}", plain(&finding.subject), plain(&finding.id), plain(reason));
+        }
+    }
     let differs: Vec<&Change> = changes.changes.iter().filter(|change| change.turn != Turn::Same).collect();
     if !differs.is_empty() {
         out.push_str("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n");
@@ -211,6 +233,12 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
             let _ = writeln!(out, "* {}", plain(remark));
         });
         out.push_str("\n</details>\n");
+    }
+    if out.len() > LONGEST_COMMENT {
+        out.truncate(out[..out.floor_char_boundary(LONGEST_COMMENT)].rfind('\n').unwrap_or(0));
+        let is_open = out.matches("\n<details>").count() > out.matches("\n</details>").count();
+        out.push_str(if is_open { "\n\n</details>\n" } else { "\n" });
+        out.push_str("\nThis comment is cut short. The log of the job has the whole report.\n");
     }
     let _ = writeln!(
         out,
@@ -252,7 +280,10 @@ fn plain(text: &str) -> String {
             letter => safe.push(letter),
         }
     }
-    safe.replace("://", ":\u{2060}//")
+    let is_link = |at: usize| safe.get(at.saturating_sub(3)..at).is_some_and(|before| before.eq_ignore_ascii_case("www"));
+    let broken =
+        safe.char_indices().flat_map(|(at, letter)| (letter == '.' && is_link(at)).then_some('\u{2060}').into_iter().chain([letter]));
+    broken.collect::<String>().replace("://", ":\u{2060}//")
 }
 
 /// A command within a fence, which it cannot end.
@@ -296,8 +327,8 @@ mod tests {
             base: "main (1234567)".into(),
             head: "HEAD (89abcde)".into(),
             command: "redis-conformance gate --base main".into(),
-            strict: false,
             changes,
+            ..Compared::default()
         }
     }
 
@@ -325,9 +356,35 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     #[test]
     fn systems_that_list_tests_see_a_failure_for_each_event_that_got_worse() {
         let text = crate::report::junit::change(&compared(), &Style::PLAIN);
-        assert!(text.contains(r#"tests="3" failures="2" skipped="0""#), "{text}");
+        assert!(text.contains(r#"tests="3" failures="2" errors="0" skipped="0""#), "{text}");
         assert!(text.contains(r#"<testcase classname="k8s" name="StatefulSet shop/redis: pod deleted">"#), "{text}");
         assert!(text.contains(r#"<failure type="worse" message="keeps all writes → LOSES writes">"#), "{text}");
+    }
+
+    #[test]
+    fn junit_counts_errors() {
+        let mut compared = compared();
+        assert_eq!(crate::report::junit::change(&compared, &Style::PLAIN).matches(r#" errors="0""#).count(), 2);
+        compared.changes.error = Some(crate::verdict::Ending { exit: Exit::Unusable, reason: "no such commit".into() });
+        let text = crate::report::junit::change(&compared, &Style::PLAIN);
+        assert!(text.contains(r#" errors="1""#) && text.contains(r#"<error message="no such commit"/>"#), "{text}");
+    }
+
+    #[test]
+    fn a_comment_fits_the_limit_of_github() {
+        let mut compared = compared();
+        compared.changes.undecided = (0..300).map(|chart| format!("chart-{chart} cannot be read: {}", "é".repeat(300))).collect();
+        let text = markdown(&compared, &Style::PLAIN);
+        assert!(text.len() < 65_536 && text.contains("cut short") && text.ends_with("gate --base main\n```\n"), "{}", text.len());
+    }
+
+    #[test]
+    fn a_name_is_neither_a_link_nor_a_command_of_the_runner() {
+        let mut compared = compared();
+        compared.changes.remarks = vec!["::warning::www.example.org ##[error]x".into()];
+        let (log, comment) = (text(&compared, &Style::PLAIN), markdown(&compared, &Style::PLAIN));
+        assert!(!log.contains("##[") && !log.lines().any(|line| line.trim_start().starts_with("::")), "{log}");
+        assert!(!comment.contains("www."), "{comment}");
     }
 
     #[test]

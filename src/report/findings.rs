@@ -7,7 +7,7 @@ use super::{
     terminal::nearby,
 };
 use crate::{
-    manifest::Place,
+    manifest::{Place, normal},
     verdict::{
         Reported, SURVIVAL, Standing,
         change::{Change, Turn},
@@ -71,6 +71,19 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     all.extend(
         bypassed.map(|(scenario, cause)| finding(&scenario.guarantee, &cause.text, scenario.manifests.first(), &scenario.system, true)),
     );
+    let here = std::env::current_dir().unwrap_or_default();
+    let top = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
+    below(here.strip_prefix(top).unwrap_or(Path::new("")), all)
+}
+
+/// The findings with paths from the top of the repository, where their readers look for them.
+fn below(folder: &Path, mut all: Vec<Finding>) -> Vec<Finding> {
+    for finding in &mut all {
+        finding.place.file = Some(normal(&folder.join(nearby(&finding.place.file))))
+            .filter(|path| path.iter().next().is_some())
+            .unwrap_or(".".into())
+            .into();
+    }
     all
 }
 
@@ -91,8 +104,9 @@ pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
     let fails = |index| explained.iter().any(|change| change.turn.fails(compared.strict) && change.findings.contains(&index));
     let mut all = of_rules(&compared.changes.findings, fails);
     all.extend(changes.chunk_by(alike).map(of));
+    all.extend(compared.changes.error.iter().map(|error| finding("gate", &error.reason, None, ".", true)));
     all.sort_by_key(|finding| !finding.is_error);
-    all
+    below(&compared.folder, all)
 }
 
 /// Commands by which a job of GitHub puts notes beside lines; they are obeyed on its standard output.

@@ -60,10 +60,12 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
     let failures = all.iter().filter(|change| change.turn.fails(compared.strict)).count();
     let skipped = all.iter().filter(|change| change.turn.is_open()).count() + compared.changes.undecided.len();
     let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let tests = all.len() + compared.changes.undecided.len();
-    let _ = writeln!(out, r#"<testsuites name="redis-conformance gate" tests="{tests}" failures="{failures}">"#);
+    let errors = compared.changes.error.iter().count();
+    let tests = all.len() + compared.changes.undecided.len() + errors;
+    let _ = writeln!(out, r#"<testsuites name="redis-conformance gate" tests="{tests}" failures="{failures}" errors="{errors}">"#);
     let name = format!("{} compared with {}", compared.head, compared.base);
-    let _ = writeln!(out, r#"  <testsuite name="{}" tests="{tests}" failures="{failures}" skipped="{skipped}">"#, Xml(&name));
+    let _ =
+        writeln!(out, r#"  <testsuite name="{}" tests="{tests}" failures="{failures}" errors="{errors}" skipped="{skipped}">"#, Xml(&name));
     for change in all {
         let _ = writeln!(
             out,
@@ -85,6 +87,9 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
     }
     for reason in &compared.changes.undecided {
         let _ = writeln!(out, r#"    <testcase classname="gate" name="not decided"><skipped message="{}"/></testcase>"#, Xml(reason));
+    }
+    if let Some(error) = &compared.changes.error {
+        let _ = writeln!(out, r#"    <testcase classname="gate" name="not tested"><error message="{}"/></testcase>"#, Xml(&error.reason));
     }
     out.push_str("  </testsuite>\n</testsuites>\n");
     out

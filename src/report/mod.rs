@@ -34,7 +34,7 @@ pub use recording::Recording;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 pub use style::{ColorWhen, Style};
-pub(crate) use style::{Paint, first_large};
+pub(crate) use style::{Paint, first_large, inert};
 pub(crate) use terminal::command_line;
 pub use terminal::nearby;
 

@@ -140,6 +140,12 @@ pub(super) fn harmless(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()
 }
 
+/// Breaks up what a GitHub runner would obey in a log: `::command` at the start of a line, and `##[command]` anywhere.
+pub(crate) fn inert(text: &str) -> String {
+    let line = |line: &str| if line.trim_start().starts_with("::") { line.replacen("::", ":\u{2060}:", 1) } else { line.to_owned() };
+    text.split_inclusive('\n').map(line).collect::<String>().replace("##[", "##\u{2060}[")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -105,7 +105,15 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
     let others =
         others.map(|(pod, fate)| format!("{pod}: {}", fate.to_string().replace('-', " "))).reduce(|all, pod| format!("{all}, {pod}"));
     let stalled = survival.details.stalled.iter().map(|stall| format!("times are unreliable: {stall}"));
-    in_flight.into_iter().chain(survival.details.failovers.iter().map(failover)).chain(others).chain(stalled).collect()
+    let restarted =
+        survival.details.restarted.iter().map(|workload| format!("the change does not restart {workload}; the test restarted it"));
+    let rollback = survival.details.rollback.iter().map(|rollback| match (&rollback.failure, rollback.lost) {
+        (Some(failure), _) => format!("rollback: FAILS: {failure}"),
+        (None, 0) => format!("rollback: all {} writes are kept", survival.acknowledged),
+        (None, lost) => format!("rollback: {lost} of {} writes are LOST", survival.acknowledged),
+    });
+    let failovers = survival.details.failovers.iter().map(failover);
+    restarted.chain(in_flight).chain(failovers).chain(rollback).chain(others).chain(stalled).collect()
 }
 
 fn failover(failover: &Failover) -> String {

@@ -85,6 +85,20 @@ impl<'a> Context<'a> {
         self.shard().filter(|_| restarted && !in_flight)
     }
 
+    /// The shard that lost earlier writes at an upgrade, and the master that has its place now.
+    pub(super) fn upgraded_shard(&self) -> Option<(&'a Shard, &'a Shard)> {
+        let old = self.restarted_shard().filter(|_| matches!(self.symptom.kind, SymptomKind::Lost { .. }))?;
+        let pod = &old.read_back.as_ref()?.pod;
+        Some((old, self.observation.upgrade.as_ref()?.shards.iter().find(|new| new.pod == *pod)?))
+    }
+
+    /// The server that was read back, or else the one with the symptom.
+    pub(super) fn new_server(&self) -> &'a Server {
+        let pod = self.shard().and_then(|shard| Some(&shard.read_back.as_ref()?.pod));
+        let member = self.view().redis().find(|(member, _)| Some(&member.pod) == pod);
+        member.map_or_else(|| self.server(), |(member, _)| self.facts.server_of(member))
+    }
+
     /// The views since the event began.
     pub(super) fn later_views(&self) -> impl Iterator<Item = &'a View> {
         self.observation.views.iter().chain(self.observation.after.iter().map(|after| &after.view))

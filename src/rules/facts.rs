@@ -72,6 +72,11 @@ impl<'a> Facts<'a> {
         server.config.setting(name).map(|setting| setting.place.clone())
     }
 
+    /// The same, or else the line of a script that mentions it.
+    pub(super) fn setting_or_mention(&self, server: &Server, name: &str) -> Option<Place> {
+        Self::setting(server, name).or_else(|| self.mention(server, &[&format!("{name} ")]))
+    }
+
     /// The line `sentinel NAME …` in force.
     pub(super) fn sentinel_setting<'s>(server: &'s Server, name: &str) -> Option<&'s Setting> {
         server.config.settings("sentinel").iter().rfind(|setting| setting.values.first().is_some_and(|first| first == name))

@@ -15,7 +15,7 @@ use crate::{
     manifest::Place,
     rules::{context::Context, explanation::Explanation},
     survival::{
-        Severity,
+        Event, Severity,
         observation::Observation,
         result::{Symptom, SymptomKind},
     },
@@ -82,7 +82,9 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
             if context.is_down() || matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
                 push_new(&mut causes, explanation.cause());
             }
-            add(&mut findings, Explanation { event: observation.event, ..explanation }.into_finding(rule, context.headline()))
+            let mut finding = Explanation { event: observation.event, ..explanation }.into_finding(rule, context.headline());
+            finding.text.extend(rollback(context));
+            add(&mut findings, finding)
         };
         let finding = &mut findings[index];
         finding.severity = finding.severity.max(context.symptom.severity);
@@ -93,12 +95,24 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
     for rule in causes::RULES {
         for warning in (rule.predict)(facts).into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
             let is_known = findings[..confirmed].iter().any(|known| known.id == rule.id && known.subject == warning.subject);
-            if !is_known && (warning.event.is_none() || warning.event == observation.event) {
+            // At an upgrade the settings that were read are those of the old manifests.
+            if !is_known && (warning.event.is_none() && observation.event != Some(Event::Upgrade) || warning.event == observation.event) {
                 add(&mut findings, warning.into_finding(rule, ""));
             }
         }
     }
     Diagnosis { findings, causes }
+}
+
+/// Whether the old manifests get back what an upgrade lost.
+fn rollback(context: &Context<'_>) -> Option<&'static str> {
+    let rollback = context.observation.upgrade.as_ref()?.rollback.as_ref()?;
+    let is_back = rollback.lost == 0 && rollback.failure.is_none();
+    (context.is_down() || matches!(context.symptom.kind, SymptomKind::Lost { .. })).then_some(if is_back {
+        " A rollback brings the data back."
+    } else {
+        " A rollback does not bring the data back."
+    })
 }
 
 /// The finding for manifests that gave no observation.

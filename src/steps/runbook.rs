@@ -12,6 +12,7 @@ use crate::{
         stage::{Stage, obstacles::nothing_stands_for},
     },
     target::{Applied, ContainerRef, Target, WithoutProgram},
+    trust,
     wait::{Look, Until},
 };
 use cucumber::{gherkin, given, when};
@@ -38,6 +39,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
         _ => Failure::violated(error.to_string()),
     });
     let mut block = block?.clone();
+    trust::admit_script(&block.text).map_err(Failure::skipped)?;
     if let Some(mutant) = world.stage.case.mutant
         && let Change::Runbook { block: changed, without } = mutant.change
         && changed == id
@@ -87,6 +89,7 @@ impl World {
     /// The commands below a step.
     fn quoted_block(&self, step: &gherkin::Step) -> Step<Block> {
         let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
+        trust::admit_script(&text).map_err(Failure::skipped)?;
         let line = u64::try_from(step.position.line).unwrap_or_default();
         let place = Place { line: line + 1, column: 0, ..self.stage.case.scenario.place.clone() };
         Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })

@@ -15,7 +15,13 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::Arc, time::Instant};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+    time::Instant,
+};
 
 /// A pod that is gone or frozen must not hold up the poll of the others for long.
 pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
@@ -53,6 +59,8 @@ pub(crate) struct Deployment {
     pub(crate) servers: Vec<Rc<Server>>,
     /// The names under which Sentinels monitor this deployment; empty if all their masters count.
     pub(crate) monitored: Vec<String>,
+    /// The UIDs of pods that run other manifests, and may have another login.
+    pub(super) outdated: BTreeSet<String>,
     began: Instant,
     /// By UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
@@ -60,7 +68,17 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn new(target: Arc<dyn Target>, client: Arc<Client>, servers: Vec<Rc<Server>>) -> Self {
-        Self { target, client, servers, monitored: Vec::new(), began: Instant::now(), pods: RefCell::default() }
+        Self { target, client, servers, monitored: Vec::new(), outdated: BTreeSet::new(), began: Instant::now(), pods: RefCell::default() }
+    }
+
+    /// The deployment of other manifests in the same place, with the same clock.
+    pub(super) fn successor(&self, servers: Vec<Rc<Server>>, outdated: BTreeSet<String>) -> Self {
+        Self {
+            outdated,
+            began: self.began,
+            pods: self.pods.clone(),
+            ..Self::new(Arc::clone(&self.target), Arc::clone(&self.client), servers)
+        }
     }
 
     /// The clock of views and observations.
@@ -144,7 +162,9 @@ impl Deployment {
             ..Member::default()
         };
         let state = own.and_then(|own| own.state.as_ref());
-        member.state = if let Some(refused) = condition("PodScheduled").filter(|scheduled| scheduled.status == "False") {
+        member.state = if self.outdated.contains(&member.uid) {
+            State::Silent("it has not been replaced".into())
+        } else if let Some(refused) = condition("PodScheduled").filter(|scheduled| scheduled.status == "False") {
             State::Unschedulable(refused.message.clone().unwrap_or_default())
         } else if member.node.is_empty() {
             State::Silent(UNSCHEDULED.into())

@@ -16,7 +16,10 @@ mod replies;
 
 use crate::{fault::FaultError, target::TargetError, traffic::TrafficError};
 pub use events::Event;
-pub use result::{Failover, Fate, InFlight, Severity};
+pub use result::{Failover, Fate, InFlight, Rollback, Severity};
+
+/// Begins the reason why an upgrade was not tried, if the fault is in the old manifests.
+pub(crate) const OLD_DO_NOT_RUN: &str = "the old manifests do not run";
 
 /// Why a run has no observation.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,7 @@
 use super::{
     Event,
     persistence::Persistence,
+    result::Rollback,
     view::{Problem, Topology, View},
 };
 use crate::manifest::Place;
@@ -46,6 +47,37 @@ pub(crate) struct Observation {
     pub(crate) stuck_rollout: Option<String>,
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
+    pub(crate) upgrade: Option<Upgrade>,
+}
+
+/// What only the event `upgrade` records. The observation's `before` and `shards` are of the old manifests, its `after` of the new.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Upgrade {
+    pub(crate) refused: Vec<Refused>,
+    /// The workloads that the change itself did not restart.
+    pub(crate) restarted: Vec<String>,
+    /// The old and the new image of Redis.
+    pub(crate) images: [String; 2],
+    /// The version that stood in for both, if they differ: `Redis 7.0.15`.
+    pub(crate) one_program: Option<String>,
+    /// The settings and storage of each new master.
+    pub(crate) shards: Vec<Shard>,
+    pub(crate) rollback: Option<Rollback>,
+}
+
+/// An update that the API server refused.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Refused {
+    /// `StatefulSet shop/redis`.
+    pub(crate) object: String,
+    /// The field that may not change: `spec.serviceName`.
+    pub(crate) field: Option<String>,
+    pub(crate) place: Place,
+    pub(crate) reason: String,
+    /// The user's storage class may allow what its stand-in refuses.
+    pub(crate) depends_on_cluster: bool,
 }
 
 /// The end of a wait for a healthy deployment.
@@ -99,6 +131,8 @@ pub(crate) struct Shard {
     pub(crate) config: BTreeMap<String, String>,
     /// `config_file` of `INFO`: empty if Redis read no file, `None` if `INFO` is not available.
     pub(crate) config_file: Option<String>,
+    /// `Redis 7.0.15`, `Valkey 8.1.0`.
+    pub(crate) version: Option<String>,
     /// The files below the data directory, as relative paths. `None` if the container cannot list them.
     pub(crate) files_before: Option<Vec<String>>,
     pub(crate) files_after: Option<Vec<String>>,

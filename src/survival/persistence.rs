@@ -3,7 +3,7 @@
 use super::{Event, events::Destroys};
 use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
 use serde::{Deserialize, Serialize};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What holds the data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,10 @@ pub(crate) struct Persistence {
     pub(crate) storage: Storage,
     /// The name of the pod's volume that holds the directory.
     pub(crate) volume: Option<String>,
+    /// What outlives the pod and holds the directory: `claim data-redis-0`, `hostPath /srv/redis`.
+    pub(crate) source: Option<String>,
+    /// The directory's path within its volume.
+    pub(crate) within: String,
     pub(crate) append_only: bool,
     /// Redis saves a snapshot at a graceful shutdown.
     pub(crate) snapshots: bool,
@@ -51,7 +55,16 @@ impl Persistence {
             None => Storage::Container,
         };
         let on_sigterm = |flag: &str| setting("shutdown-on-sigterm").split_whitespace().any(|word| word == flag);
+        let volume = innermost.and_then(|mount| pod.volumes.iter().flatten().find(|volume| volume.name == mount.name));
+        let claim = volume.and_then(|volume| Some(format!("claim {}", volume.persistent_volume_claim.as_ref()?.claim_name)));
+        let within = innermost.map(|mount| {
+            let sub_path = Path::new(mount.sub_path.as_ref().or(mount.sub_path_expr.as_ref()).map_or("", String::as_str));
+            let below = Path::new(&directory).strip_prefix(&mount.mount_path).unwrap_or(Path::new(""));
+            Path::new("/").join(sub_path).join(below).components().collect::<PathBuf>().display().to_string()
+        });
         Self {
+            source: claim.or_else(|| Some(format!("hostPath {}", volume?.host_path.as_ref()?.path))),
+            within: within.unwrap_or_default(),
             volume: innermost.map(|mount| mount.name.clone()),
             directory,
             storage,
@@ -63,6 +76,8 @@ impl Persistence {
     /// Why the data should survive the event; `None` if the manifests make no such promise.
     pub(crate) fn promise(&self, event: Event) -> Option<String> {
         let storage = match self.storage {
+            // The change that moves the data to its claim cannot keep it.
+            Storage::BesideClaim if event == Event::Upgrade => return None,
             Storage::Claim | Storage::BesideClaim => "a claim is mounted",
             Storage::Container => return None,
             _ if event.spec().destroys == Destroys::Container => "a volume of the pod holds the data",
@@ -108,7 +123,7 @@ mod tests {
         #[case] event: Event,
         #[case] promised: bool,
     ) {
-        let persistence = Persistence { storage, append_only, snapshots, directory: "/data".into(), volume: None };
+        let persistence = Persistence { storage, append_only, snapshots, ..Persistence::default() };
         assert_eq!(persistence.promise(event).is_some(), promised);
     }
 

@@ -76,6 +76,18 @@ pub struct Failover {
     pub rejoined: bool,
 }
 
+/// What applying the old manifests again did after an upgrade.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Rollback {
+    /// Writes made before the upgrade that are missing afterwards.
+    pub lost: usize,
+    /// Why the old manifests do not run again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
 /// The result of one event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Checked {
@@ -131,6 +143,14 @@ pub(crate) enum SymptomKind {
         sample: usize,
     },
     StuckRollout,
+    /// The API server refused an update.
+    Refused {
+        update: usize,
+    },
+    /// One program stood in for the old and the new image.
+    SameStandIn,
+    /// An upgrade kept the data, and its rollback does not.
+    RollbackFails,
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
     /// A part of the deployment did not run.

@@ -1,5 +1,6 @@
 //! Where manifests run: one trait whose verbs are the specification's; nobody outside asks which target it is.
 
+mod accepted;
 mod capability;
 #[cfg(feature = "docker")]
 pub mod docker;
@@ -25,6 +26,7 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     wait::TimedOut,
 };
+pub(crate) use accepted::{Refusal, apply_accepted};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use links::{Link, Loss};
@@ -170,6 +172,8 @@ pub struct Applied {
     pub fixtures: Vec<Fixture>,
     /// Images that came from a registry, with all that is in them; of others only the main program is known.
     pub pulled: BTreeSet<String>,
+    /// Images for which a program of this machine runs.
+    pub stand_ins: BTreeSet<String>,
     /// Objects and fields that this target does not carry out though it accepts them (a ServiceMonitor without its CRD); one sentence each.
     pub remarks: Vec<String>,
 }

@@ -1,7 +1,14 @@
 //! What a change of the manifests does to what they keep: two verdicts, held against each other.
 
-use super::{BLOCKED, Ending, Exit, Guarantee, Outcome, Reported, Standing, Verdict, finding::Severity, step_and_message, survival};
-use crate::{manifest::Place, survival::events::Needs};
+use super::{
+    BLOCKED, Ending, Exit, Guarantee, Outcome, Reported, Standing, Verdict,
+    finding::{Basis, Severity},
+    step_and_message, survival,
+};
+use crate::{
+    manifest::Place,
+    survival::{Event, OLD_DO_NOT_RUN},
+};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,6 +63,8 @@ pub enum Turn {
     New,
     /// It is as good as before.
     Same,
+    /// It would fail, and the user has accepted its findings.
+    Accepted,
 }
 
 impl Turn {
@@ -148,12 +157,16 @@ pub struct Changes {
     pub undecided: Vec<String>,
     /// The findings of the changed manifests.
     pub findings: Vec<Reported>,
+    /// Why the comparison could not be made.
+    #[serde(skip)]
+    pub error: Option<Ending>,
 }
 
 /// Where a thing is found again in the other version.
 type Key = (String, String, String);
 
 /// What a version came to in one respect, and why.
+#[derive(Clone)]
 struct Seen {
     key: Key,
     found: Found,
@@ -163,6 +176,12 @@ struct Seen {
     findings: Vec<usize>,
     /// The ids of the errors among them.
     errors: Vec<String>,
+    /// The ids of the warnings among them that the run proved.
+    observed: Vec<String>,
+    /// One of them says that something was not tested.
+    untested: bool,
+    /// The user has accepted all that the run proved.
+    accepted: bool,
     /// The event exists only for deployments with several pods.
     optional: bool,
     /// It is optional and cannot be tried here, unlike other events of this Redis.
@@ -170,12 +189,37 @@ struct Seen {
 }
 
 impl Seen {
+    fn is(&self, event: Event) -> bool {
+        self.key.2 == event.words()
+    }
+
+    /// Whether a replica took over and clients followed it.
+    fn fails_over(&self) -> bool {
+        self.is(Event::Failover) && self.found == Found::Fate(survival::Fate::Keeps) && self.errors.is_empty()
+    }
+
+    fn into_change(self, system: &str, before: Option<Found>, turn: Turn, findings: Vec<usize>) -> Change {
+        let (subject, _, what) = self.key;
+        Change {
+            system: system.to_owned(),
+            subject,
+            what,
+            before,
+            after: Some(self.found),
+            turn,
+            why: self.why,
+            place: self.place,
+            findings,
+        }
+    }
+
     /// Fates decide, unless there is an error.
     fn turn(&self, before: Option<Found>, has_new_error: bool) -> Turn {
         let turn = Turn::of(before, Some(self.found));
         // A base that was not tried or did not start could not show the error.
         let was_hidden = matches!(before, Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts)));
         match turn {
+            _ if self.accepted => Turn::Accepted,
             _ if self.errors.is_empty() => turn,
             _ if has_new_error && !was_hidden => Turn::Worse,
             Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
@@ -209,35 +253,88 @@ impl Changes {
             old_errors.iter().any(|&(other, known)| known == id && (other == redis || !is.contains(other) && !was.contains(redis)))
         };
         let mut unmatched: BTreeMap<&Key, &Seen> = old.iter().filter(|seen| !seen.inapplicable).map(|seen| (&seen.key, seen)).collect();
-        let change = |(subject, _, what): Key, before, after, turn| Change {
-            system: system.to_owned(),
-            subject,
-            what,
-            before,
-            after,
-            turn,
-            why: Vec::new(),
-            place: None,
-            findings: Vec::new(),
-        };
+        let indices = self.take_findings(after);
         for seen in new {
-            let before = unmatched.remove(&seen.key).map(|old| old.found);
-            if seen.inapplicable {
+            if seen.inapplicable && !unmatched.get(&seen.key).is_some_and(|old| old.fails_over()) {
+                unmatched.remove(&seen.key);
                 self.remarks.push(format!("{} in {system}: {} was not tried: {}", seen.key.0, seen.key.2, seen.why.join("; ")));
-                continue;
-            }
-            let turn = seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
-            let findings = seen.findings.iter().map(|index| index + self.findings.len()).collect();
-            self.changes.push(Change { why: seen.why, place: seen.place, findings, ..change(seen.key, before, Some(seen.found), turn) });
-        }
-        for (key @ (redis, _, event), seen) in unmatched {
-            if seen.optional && is.contains(redis) {
-                self.remarks.push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
-            } else {
-                self.changes.push(change(key.clone(), Some(seen.found), None, Turn::Gone));
+            } else if !seen.inapplicable {
+                let old = unmatched.remove(&seen.key);
+                let before = old.map(|old| old.found);
+                let turn = seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
+                // An isolated master gets writes for seconds, so a new cause of loss there is no accident of timing.
+                let is_looser = |old: &Seen| seen.is(Event::MasterIsolated) && old.observed.is_empty() && !seen.observed.is_empty();
+                let turn = if turn == Turn::Same && old.is_some_and(is_looser) { Turn::Worse } else { turn };
+                let findings = seen.findings.iter().map(|index| indices[*index]).collect();
+                self.changes.push(seen.into_change(system, before, turn, findings));
             }
         }
-        self.findings.extend(after.findings());
+        for ((redis, _, event), seen) in unmatched {
+            let turn = match seen.optional && is.contains(redis) {
+                true if seen.fails_over() => Turn::Worse,
+                true => {
+                    self.remarks.push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
+                    continue;
+                }
+                false => Turn::Gone,
+            };
+            let (system, subject, what, before) = (system.to_owned(), redis.clone(), event.clone(), Some(seen.found));
+            self.changes.push(Change {
+                system,
+                subject,
+                what,
+                before,
+                after: None,
+                turn,
+                why: Vec::new(),
+                place: None,
+                findings: Vec::new(),
+            });
+        }
+    }
+
+    /// Adds what rolling the change out did. It is worse if it loses what a restart of the base keeps, or has an error that the base has not.
+    pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
+        let mut upgrade = upgrade.clone();
+        let without_data = upgrade.scenarios.extract_if(.., |scenario| step_and_message(&scenario.outcome).1.starts_with(OLD_DO_NOT_RUN));
+        let names = without_data.filter_map(|scenario| scenario.survival).map(|survival| survival.redis);
+        self.remarks.extend(names.map(|redis| format!("{redis} in {system} has no data to keep: {OLD_DO_NOT_RUN}")));
+        let (old, indices) = (found(before), self.take_findings(&upgrade));
+        let (new, of_base) = (found(&upgrade), before.findings());
+        for seen in new.iter().cloned() {
+            // A finding of another Redis that is still there excuses nothing.
+            let is_other = |subject: &String| *subject != seen.key.0 && new.iter().any(|other| other.key.0 == *subject);
+            let known = of_base.iter().map(|reported| &reported.finding).filter(|finding| !is_other(&finding.subject));
+            let known: Vec<&String> = known.map(|finding| &finding.id).collect();
+            let keeps = Found::Fate(survival::Fate::Keeps);
+            let kept = old.iter().any(|old| old.is(Event::Rollout) && old.key.0 == seen.key.0 && old.found == keeps);
+            let turn = match seen.found.rank() {
+                _ if seen.accepted => Turn::Accepted,
+                _ if seen.errors.iter().any(|id| !known.contains(&id) || id == "cause-unknown") || kept && seen.found.is_bad() => {
+                    Turn::Worse
+                }
+                None => Turn::Unknown,
+                _ if seen.untested => Turn::Unknown,
+                _ if seen.found.is_bad() || !seen.errors.is_empty() => Turn::AsBad,
+                _ => Turn::Same,
+            };
+            let before = Some(if matches!(turn, Turn::Worse | Turn::Accepted) { keeps } else { seen.found });
+            let findings = seen.findings.iter().map(|index| indices[*index]).collect();
+            self.changes.push(seen.into_change(system, before, turn, findings));
+        }
+    }
+
+    /// Adds the findings of a verdict, each once, and returns their indices.
+    fn take_findings(&mut self, verdict: &Verdict) -> Vec<usize> {
+        let take = |new: Reported| {
+            let known = self.findings.iter().position(|known| known.is(&new.system, &new.finding));
+            match known {
+                Some(index) => self.findings[index].finding.merge(new.finding),
+                None => self.findings.push(new),
+            }
+            known.unwrap_or(self.findings.len() - 1)
+        };
+        verdict.findings().into_iter().map(take).collect()
     }
 
     /// Those that turned out in one of these ways.
@@ -259,6 +356,9 @@ impl Changes {
     /// The exit code that it makes, and why; `strict` lets nothing bad pass, whatever it was before.
     #[must_use]
     pub fn exit(&self, strict: bool) -> Ending {
+        if let Some(error) = &self.error {
+            return error.clone();
+        }
         let of = |turns: &[Turn]| self.subjects(turns);
         let (worse, bad, unknown) = (of(&[Turn::Worse]), of(&Turn::BAD), of(&Turn::OPEN));
         let (exit, reason) = if !worse.is_empty() {
@@ -271,6 +371,8 @@ impl Changes {
             (Exit::Undecided, format!("not decided: {}", all.join("; ")))
         } else if self.changes.is_empty() {
             (Exit::Conformant, "nothing that Redis needs has changed".into())
+        } else if self.turned(&[Turn::Accepted]).next().is_some() {
+            (Exit::Conformant, format!("nothing got worse but what was accepted: {}", of(&[Turn::Accepted])))
         } else {
             (Exit::Conformant, "nothing got worse".into())
         };
@@ -290,18 +392,28 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             let errors = || own().filter(|finding| finding.severity == Severity::Error);
             let mut causes: Vec<_> = result.causes.iter().map(|&cause| redis.causes[cause].clone()).collect();
             if causes.is_empty() {
-                causes.extend(errors().map(|error| survival::Cause { text: error.text.clone(), place: error.place.clone() }));
+                causes.extend(
+                    own()
+                        .filter(|finding| {
+                            finding.severity > Severity::Warning && result.reason.is_none() || finding.severity == Severity::Error
+                        })
+                        .map(|error| survival::Cause { text: error.text.clone(), place: error.place.clone() }),
+                );
             }
             // The result of a stalled machine says nothing about the change.
             let is_broken = result.standing == Standing::Broken;
             let reason = result.reason.or(result.details.stalled.as_deref().filter(|_| is_broken));
-            let optional = event.spec().needs != Needs::Any;
+            let optional = event.spec().needs.has_several_pods();
+            let proven = || own().filter(|finding| finding.basis == Basis::Observed);
             all.push(Seen {
                 key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),
                 found: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
                 why: causes.iter().map(ToString::to_string).chain(reason.map(str::to_owned)).collect(),
                 place: causes.into_iter().find_map(|cause| cause.place),
                 errors: errors().map(|error| error.id.clone()).collect(),
+                observed: proven().filter(|finding| finding.severity == Severity::Warning).map(|finding| finding.id.clone()).collect(),
+                untested: own().any(|finding| finding.severity == Severity::Untested),
+                accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
                 findings,
                 optional,
                 inapplicable: optional && any_tried && result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven,
@@ -327,6 +439,9 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             place,
             findings: Vec::new(),
             errors: Vec::new(),
+            observed: Vec::new(),
+            untested: false,
+            accepted: false,
             optional: false,
             inapplicable: false,
         });
@@ -368,94 +483,4 @@ impl fmt::Display for Found {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::{
-        super::{
-            ScenarioResult,
-            survival::{Event, Fate, Survival},
-        },
-        *,
-    };
-    use rstest::rstest;
-
-    fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
-        let survival = |(event, fate): &(Event, Fate)| Survival { redis: redis.into(), ..Survival::sample(*event, *fate, None) };
-        let scenarios = all
-            .iter()
-            .map(|one| ScenarioResult { survival: Some(Box::new(survival(one))), ..ScenarioResult::sample("GEN-1", Outcome::Passed) });
-        Verdict { scenarios: scenarios.collect(), ..Verdict::default() }
-    }
-
-    fn promise(outcome: Outcome) -> Verdict {
-        Verdict { scenarios: vec![ScenarioResult::sample("A-1", outcome)], ..Verdict::default() }
-    }
-
-    fn failed() -> Outcome {
-        Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() }
-    }
-
-    fn compared(before: &Verdict, after: &Verdict) -> Changes {
-        let mut changes = Changes::default();
-        changes.add("k8s", before, after);
-        changes
-    }
-
-    #[rstest]
-    #[case::same(Fate::Keeps, Fate::Keeps, Turn::Same, Exit::Conformant)]
-    #[case::lost(Fate::Keeps, Fate::Loses, Turn::Worse, Exit::Violated)]
-    #[case::waits(Fate::Keeps, Fate::Waits, Turn::Worse, Exit::Violated)]
-    #[case::dead(Fate::Loses, Fate::NeverStarts, Turn::Worse, Exit::Violated)]
-    #[case::mended(Fate::Loses, Fate::Keeps, Turn::Better, Exit::Conformant)]
-    #[case::as_bad(Fate::Loses, Fate::Loses, Turn::AsBad, Exit::Conformant)]
-    #[case::no_longer_known(Fate::Keeps, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
-    #[case::never_known(Fate::NotTried, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
-    #[case::bad_but_not_known_before(Fate::NotTried, Fate::Loses, Turn::Unknown, Exit::Undecided)]
-    #[case::good_but_not_known_before(Fate::NotTried, Fate::Keeps, Turn::Better, Exit::Conformant)]
-    fn a_fate_turns(#[case] before: Fate, #[case] after: Fate, #[case] turn: Turn, #[case] exit: Exit) {
-        let of = |fate| fates("Deployment shop/redis", &[(Event::PodDeleted, fate)]);
-        let changes = compared(&of(before), &of(after));
-        assert_eq!((changes.changes[0].turn, changes.exit(false).exit), (turn, exit));
-    }
-
-    #[rstest]
-    #[case::violated(Outcome::Passed, failed(), Exit::Violated)]
-    #[case::violated_before(failed(), failed(), Exit::Conformant)]
-    #[case::mended(failed(), Outcome::Passed, Exit::Conformant)]
-    #[case::left_out(Outcome::Passed, Outcome::Skipped { reason: "left out".into() }, Exit::Undecided)]
-    fn a_promise_turns(#[case] before: Outcome, #[case] after: Outcome, #[case] exit: Exit) {
-        assert_eq!(compared(&promise(before), &promise(after)).exit(false).exit, exit);
-    }
-
-    #[test]
-    fn what_was_bad_before_passes_unless_strict() {
-        let bad = fates("Deployment shop/redis", &[(Event::PodDeleted, Fate::Loses)]);
-        assert_eq!(compared(&bad, &bad).exit(true).exit, Exit::Violated);
-        assert_eq!(compared(&Verdict::default(), &bad).exit(false).exit, Exit::Conformant);
-        assert_eq!(compared(&Verdict::default(), &bad).exit(true).exit, Exit::Violated);
-    }
-
-    #[test]
-    fn a_redis_that_is_gone_is_not_decided_and_a_renamed_one_is_the_same() {
-        let keeps = |name| fates(name, &[(Event::PodDeleted, Fate::Keeps)]);
-        assert_eq!(compared(&keeps("Deployment shop/a"), &Verdict::default()).exit(false).exit, Exit::Undecided);
-        let renamed = compared(&keeps("Deployment shop/a"), &keeps("Deployment shop/b"));
-        assert_eq!(renamed.changes.iter().map(|change| change.turn).collect::<Vec<_>>(), [Turn::Same]);
-    }
-
-    #[test]
-    fn a_new_error_is_worse_and_an_event_on_one_side_is_not() {
-        let kept = |event| Survival::sample(event, Fate::Keeps, None);
-        let single = Verdict::of_events([kept(Event::PodDeleted)]);
-        let with = |failover| Verdict::of_events([kept(Event::PodDeleted), failover]);
-        let (healthy, slow) = (with(kept(Event::Failover)), with(Survival { down_ms: Some(90_000), ..kept(Event::Failover) }));
-        let split = with(kept(Event::Failover).with("split", Severity::Error, "Two masters."));
-        let crashed = with(Survival::sample(Event::Failover, Fate::NotTried, None).with("crash", Severity::Error, "It crashes."));
-        for (before, after) in [(&single, &healthy), (&healthy, &single), (&healthy, &slow), (&split, &split), (&crashed, &crashed)] {
-            assert_eq!(compared(before, after).exit(false).exit, Exit::Conformant, "{:?}", compared(before, after));
-        }
-        for (before, after) in [(&single, &split), (&healthy, &split), (&healthy, &crashed)] {
-            assert_eq!(compared(before, after).exit(false).exit, Exit::Violated, "{:?}", compared(before, after));
-        }
-        assert_eq!(compared(&split, &split).exit(true).exit, Exit::Violated);
-    }
-}
+mod tests;

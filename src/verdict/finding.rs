@@ -31,6 +31,9 @@ pub struct Finding {
     /// What to change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fix: Option<Fix>,
+    /// The user's reason for accepting it. An accepted finding is a warning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted: Option<String>,
 }
 
 /// Where a finding comes from.

@@ -34,7 +34,7 @@ impl Reported {
 }
 
 impl Finding {
-    fn merge(&mut self, mut other: Self) {
+    pub(super) fn merge(&mut self, mut other: Self) {
         // Severity, basis and text stay together: an observed warning does not prove a predicted error.
         if (other.severity, other.basis) > (self.severity, self.basis) {
             std::mem::swap(self, &mut other);
@@ -59,7 +59,12 @@ impl Finding {
         let fix = self.fix.iter().map(|fix| ("fix", fix.text.as_str()));
         let risky = self.fix.iter().filter(|fix| !fix.safe_for_existing_data);
         let caution = risky.map(|_| ("caution", "Rolling this out can lose existing data. Back it up first."));
-        self.evidence.iter().map(|line| ("evidence", line.as_str())).chain(fix).chain(caution)
+        self.evidence
+            .iter()
+            .map(|line| ("evidence", line.as_str()))
+            .chain(fix)
+            .chain(caution)
+            .chain(self.accepted.iter().map(|reason| ("accepted", reason.as_str())))
     }
 }
 
@@ -76,7 +81,18 @@ impl Survival {
     /// An observed finding about this Redis and event.
     pub(crate) fn finding(&self, id: &str, severity: Severity, text: String) -> Finding {
         let (subject, events) = (self.redis.clone(), vec![self.event]);
-        Finding { id: id.into(), severity, basis: Basis::Observed, text, place: None, subject, events, evidence: Vec::new(), fix: None }
+        Finding {
+            id: id.into(),
+            severity,
+            basis: Basis::Observed,
+            text,
+            place: None,
+            subject,
+            events,
+            evidence: Vec::new(),
+            fix: None,
+            accepted: None,
+        }
     }
 }
 
@@ -119,6 +135,22 @@ impl Verdict {
         all
     }
 
+    /// Makes warnings of the findings that `reason` accepts by their id. An event with no other fault passes.
+    pub(crate) fn accept(&mut self, reason: impl Fn(&str) -> Option<String>) {
+        for scenario in self.scenarios.iter_mut().filter(|scenario| scenario.outcome.standing() != Standing::Broken) {
+            let Some(findings) = scenario.survival.as_mut().map(|survival| &mut survival.details.findings) else { continue };
+            for finding in findings.iter_mut() {
+                finding.accepted = reason(&finding.id);
+                finding.severity = if finding.accepted.is_some() { Severity::Warning } else { finding.severity };
+            }
+            if findings.iter().any(|finding| finding.accepted.is_some())
+                && findings.iter().all(|finding| finding.severity == Severity::Warning)
+            {
+                scenario.outcome = Outcome::Passed;
+            }
+        }
+    }
+
     /// The findings of a scenario, and `not-tested` if it was skipped or nothing could be tried on its Redis.
     pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
         let mut all = scenario.findings();
@@ -126,7 +158,7 @@ impl Verdict {
         let mut events = self.events().filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
         let untested = matches!(scenario.outcome, Outcome::Skipped { .. })
             || events.all(|(other, its)| its.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken);
-        if untested && all.iter().all(|finding| finding.severity == Severity::Warning) {
+        if untested && all.iter().all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none()) {
             let reason = survival.reason.as_deref().unwrap_or(step_and_message(&scenario.outcome).1);
             let text = format!("{} was not tested: {reason}", survival.name());
             all.push(Finding { place: scenario.manifests.first().cloned(), ..survival.finding("not-tested", Severity::Untested, text) });

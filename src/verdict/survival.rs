@@ -5,7 +5,7 @@ use super::{
     finding::{Finding, Severity},
 };
 use crate::manifest::Place;
-pub use crate::survival::{Event, Failover, Fate, InFlight};
+pub use crate::survival::{Event, Failover, Fate, InFlight, Rollback};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -76,6 +76,12 @@ pub struct Details {
     /// Whether the deployment ended with one writable master per shard and all replicas in sync.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered: Option<bool>,
+    /// After an upgrade, what applying the old manifests again did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<Rollback>,
+    /// The workloads that an upgrade had to restart, because the change itself does not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restarted: Vec<String>,
     /// How clients connected: `Service redis`, `the Sentinels`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<String>,

@@ -119,6 +119,21 @@ fn gate_and_a_path_still_give_every_report() {
     assert_eq!(fs::read_dir(folder.path().join("cache/redis-conformance/verdicts")).expect("the cache").count(), 2);
 }
 
+#[test]
+fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
+    use redis_conformance::verdict::survival::Survival;
+
+    let released = json!({
+        "redis": "Deployment shop/redis", "container": "redis", "event": "upgrade", "fate": "keeps", "acknowledged": 3, "lost": 0,
+        "causes": [], "pods": {}, "restarted": ["Deployment shop/redis"], "rollback": {"lost": 3, "failure": "why"},
+        "findings": [{"id": "volume-replaced", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "accepted": "copied"}],
+    });
+    let written = json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
+    for pointer in ["/event", "/restarted", "/rollback", "/findings/0/accepted"] {
+        assert_eq!(written.pointer(pointer), released.pointer(pointer));
+    }
+}
+
 /// The values that one run cannot show.
 #[test]
 fn fates_turns_and_optional_fields_still_have_their_names() {
@@ -126,6 +141,7 @@ fn fates_turns_and_optional_fields_still_have_their_names() {
 
     let turns = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad, Turn::Better, Turn::New, Turn::Same];
     assert_eq!(json!(turns), json!(["worse", "unknown", "gone", "new-and-bad", "as-bad", "better", "new", "same"]));
+    assert_eq!(json!(Turn::Accepted), "accepted");
     for fate in ["keeps", "waits", "not-tried", "loses", "never-starts"] {
         let released = json!({
             "redis": "Deployment shop/redis", "container": "redis", "event": "pod-deleted", "compose": "down, up", "fate": fate,

@@ -1,8 +1,11 @@
 //! `gate`: runs the manifests as they were before a change and as they are after it, and reports what got worse.
 
+mod coverage;
+mod moved;
 mod past;
 mod sets;
 mod tried;
+mod untrusted;
 mod version;
 
 use super::{
@@ -13,9 +16,12 @@ use super::{
     what::What,
 };
 use crate::{
+    config::Config,
+    manifest::normal,
     report::{CHANGE_FORMATS, Compared, Style, command_line},
     target::local::node::Scratch,
-    verdict::{Exit, change::Changes, survival::Event},
+    trust::REMEDY,
+    verdict::{Ending, Exit, survival::Event},
     versions::Repository,
 };
 use anyhow::Context as _;
@@ -28,7 +34,7 @@ use std::{
 use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 use version::Version;
 
-/// Report what a change in git does to the data: what Redis kept before it and loses after it.
+/// Test a change in git: report data that its rollout loses, and results that got worse.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -60,6 +66,14 @@ pub(super) struct Gate {
     #[arg(long)]
     strict: bool,
 
+    /// Let the change run its own programs and shell steps, and read this machine's files and variables.
+    #[arg(long)]
+    trust_change: bool,
+
+    /// Pass this environment variable on to Docker Compose and shell steps. Those that the base names are passed anyway. Can be repeated.
+    #[arg(long = "env", value_name = "NAME", value_delimiter = ',')]
+    variables: Vec<String>,
+
     /// Also write a report to a file, such as markdown=comment.md. Formats: text, json, junit, markdown, github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(CHANGE_FORMATS, "markdown=comment.md"))]
     reports: Vec<ReportFile<Compared>>,
@@ -71,9 +85,17 @@ pub(super) struct Gate {
 
 /// What the user asked for, and where.
 struct Asked<'a> {
-    arguments: &'a Arguments,
-    what: &'a What,
+    what: What,
+    config: Option<PathBuf>,
+    events: &'a [Event],
     here: &'a Path,
+}
+
+impl Asked<'_> {
+    /// The config file of the version in the current folder.
+    fn config(&self) -> Result<Config, Problem> {
+        Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })
+    }
 }
 
 /// What is compared, by the commits' names.
@@ -84,27 +106,49 @@ struct Ends {
 
 impl Gate {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+        let here = env::current_dir().context("the current folder cannot be read")?;
+        self.reports.iter().try_for_each(ReportFile::check)?;
+        let (base, head) = (self.base.clone(), "HEAD".to_owned());
+        let mut compared = Compared { base, head, strict: self.strict, command: self.command(arguments), ..Compared::default() };
+        let done = self.compare(arguments, &here, &mut compared);
+        env::set_current_dir(&here).context("the current folder cannot be entered again")?;
+        // An error gets its reports too, or an older green comment would stay.
+        compared.changes.error = done.as_ref().err().map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
+        if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (done.is_ok() || format.name != "text")) {
+            print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
+        }
+        let written = self.reports.iter().map(|report| report.write(&compared));
+        written.fold(done, Result::and).map(|()| compared.changes.exit(self.strict).exit)
+    }
+
+    fn compare(&self, arguments: &Arguments, here: &Path, compared: &mut Compared) -> Result<(), Problem> {
         if self.what.reads_standard_input() {
             return Err(Problem::usage("gate takes both versions of the manifests from git; name their path instead of `-`"));
         }
-        let here = env::current_dir().context("the current folder cannot be read")?;
-        let repository = Repository::of(&here).map_err(anyhow::Error::from)?;
-        self.reports.iter().try_for_each(ReportFile::check)?;
-        let mut compared = Compared { strict: self.strict, command: self.command(), ..Compared::default() };
-        let ends = self.ends(&repository, &mut compared)?;
+        let repository = Repository::of(here).map_err(anyhow::Error::from)?;
+        let ends = self.ends(&repository, compared)?;
         let changed = repository.changed(&ends.base, &ends.head).map_err(anyhow::Error::from)?;
-        if !changed.is_empty() {
-            let asked = Asked { arguments, what: &self.what, here: &here };
-            compared.changes = self.changes(&asked, &repository, &ends, &changed, compared.changes)?;
-            env::set_current_dir(&here).context("the current folder cannot be entered again")?;
+        // Without a name the whole repository is meant, wherever the user stands.
+        if !self.what.names_given().is_empty() || arguments.config.is_some() {
+            compared.folder.clone_from(&repository.below);
         }
-        if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format) {
-            print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
+        // Each version has its own copy of every file of the repository, however the user names it.
+        let in_version = |path: &Path| {
+            let whole = normal(&here.join(path));
+            let is_meant_from_here = path.is_relative() && (compared.folder == repository.below || !whole.exists());
+            match whole.strip_prefix(&repository.top) {
+                Ok(below) if !is_meant_from_here => {
+                    compared.folder.iter().map(|_| Path::new("..")).chain([below, ".".as_ref()]).collect::<PathBuf>().components().collect()
+                }
+                Err(_) if whole.exists() => whole,
+                _ => path.to_owned(),
+            }
+        };
+        let (what, config) = (self.what.with_paths(in_version), arguments.config.as_deref().map(in_version));
+        if changed.is_empty() {
+            return Ok(());
         }
-        for report in &self.reports {
-            report.write(&compared)?;
-        }
-        Ok(compared.changes.exit(self.strict).exit)
+        self.changes(&Asked { what, config, events: &self.events, here }, &repository, &ends, &changed, compared)
     }
 
     /// The commits, and in the report their names as a reader knows them.
@@ -147,51 +191,77 @@ impl Gate {
         repository: &Repository,
         ends: &Ends,
         changed: &[PathBuf],
-        mut changes: Changes,
-    ) -> Result<Changes, Problem> {
+        compared: &mut Compared,
+    ) -> Result<(), Problem> {
         let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
         let (events, _nobody) = unbounded_channel();
         // From here on there are files to remove.
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let scratch = Scratch::create().context("there is no temporary folder")?;
         let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-        // Without a name the whole repository is meant, wherever the user stands.
-        let is_whole = self.what.names_given().is_empty() && asked.arguments.config.is_none();
-        let version = |side, id| Version::write(repository, id, side, &folder, is_whole).map_err(anyhow::Error::from);
-        let versions = [version(0, &ends.base)?, version(1, &ends.head)?];
-        let sets = sets::sets(&runtime, asked, &versions, changed, &mut changes)?;
+        let version = |side, id| Version::write(repository, id, side, &folder, &compared.folder).map_err(anyhow::Error::from);
+        let (mut versions, changes) = ([version(0, &ends.base)?, version(1, &ends.head)?], &mut compared.changes);
+        let configs = versions.each_ref().map(|version| version.enter().and_then(|()| asked.config()));
+        let [old, new] = configs;
+        let (old, new) = (old?, new?);
+        if !self.trust_change {
+            untrusted::confine(&mut versions, asked, &old, &self.variables, changes)?;
+        }
+        let sets = sets::sets(&runtime, asked, &mut versions, changed, changes)?;
+        untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
         let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
         if sets.is_empty() {
-            return Ok(changes);
+            return Ok(());
         }
         let names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
         tell(&format!("testing {} before and after the change", names.join(", ")));
-        let verdicts = runtime.block_on(cancel.run_until_cancelled(async {
-            let of = |version| tried::verdicts(version, &sets, asked, &self.events);
-            if self.what.place.is_local() {
-                return futures::try_join!(of(&versions[0]), of(&versions[1]));
+        let Some(verdicts) = runtime.block_on(cancel.run_until_cancelled(tried::all(&versions, &sets, asked))) else {
+            return Err(Problem { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted") });
+        };
+        for (set, [before, mut after, mut upgrade]) in sets.iter().zip(verdicts?) {
+            // An entry that the base already has was written for an earlier change.
+            let accepted = new.accept.iter().filter(|entry| !old.accept.contains(entry));
+            let accepted: Vec<_> =
+                accepted.filter(|entry| entry.path.as_ref().is_none_or(|path| Path::new(&set.name).starts_with(normal(path)))).collect();
+            for verdict in [&mut after, &mut upgrade] {
+                verdict.accept(|id| accepted.iter().find(|entry| entry.finding == id).map(|entry| entry.reason.clone()));
             }
-            // A cluster or a namespace is for one at a time.
-            Ok((of(&versions[0]).await?, of(&versions[1]).await?))
-        }));
-        let Some(verdicts) = verdicts else { return Err(Problem { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted") }) };
-        let (before, after) = verdicts?;
-        for ((set, before), after) in sets.iter().zip(before).zip(after) {
             changes.add(&set.name, &before, &after);
-            // Of the manifests as they are after the change, and were not before.
-            let new = after.remarks.iter().filter(|remark| !before.remarks.contains(remark));
-            changes.remarks.extend(new.cloned());
+            changes.add_upgrade(&set.name, &before, &upgrade);
+            if self.events == [Event::Upgrade] && changes.changes.iter().all(|change| change.system != set.name) {
+                changes.undecided.push(format!("{} changed, and no upgrade could be tried on it; run gate without --event", set.name));
+            }
+            if accepted.iter().all(|entry| entry.finding != "volume-replaced") {
+                changes.undecided.extend(set.claims_at_risk());
+            }
+            let remarks = if after.scenarios.is_empty() { upgrade.remarks } else { after.remarks };
+            let (refusals, remarks): (Vec<_>, Vec<_>) = remarks.into_iter().partition(|remark| remark.contains(REMEDY));
+            changes.undecided.extend(refusals);
+            changes.undecided.extend(set.new_images().filter_map(|image| tried::failed_pull(image, &remarks)));
+            changes
+                .remarks
+                .extend(remarks.into_iter().filter(|remark| !before.remarks.contains(remark) || tried::names_a_stand_in(remark)));
         }
+        let is_reported =
+            |id: &str| changes.findings.iter().any(|reported| reported.finding.id == id && reported.finding.accepted.is_none());
+        let stale = new.accept.iter().filter(|entry| old.accept.contains(entry) && is_reported(&entry.finding));
+        let stale: Vec<String> = stale
+            .map(|entry| format!("{} was accepted for an earlier change; edit its reason to accept it again", entry.finding))
+            .collect();
+        changes.remarks.extend(stale);
         changes.remarks.sort();
         changes.remarks.dedup();
-        Ok(changes)
+        Ok(())
     }
 
-    /// The command that somebody else compares the same by.
-    fn command(&self) -> String {
-        let paths = self.what.names_given().iter().map(String::as_str);
+    /// The command that makes the same comparison.
+    fn command(&self, arguments: &Arguments) -> String {
+        let options = self.what.options(arguments.config.as_deref());
         let events = self.events.iter().flat_map(|event| ["--event", event.name()]);
-        let strict = self.strict.then_some("--strict");
-        command_line(["gate", "--base", &self.base].into_iter().chain(events).chain(strict).chain(paths))
+        let variables = self.variables.iter().flat_map(|name| ["--env", name]);
+        let flags = [("--strict", self.strict), ("--staged", self.staged), ("--trust-change", self.trust_change)];
+        let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
+        let rest = options.iter().chain(self.what.names_given()).map(String::as_str);
+        command_line(["gate", "--base", &self.base].into_iter().chain(events).chain(variables).chain(flags).chain(rest))
     }
 }

@@ -3,10 +3,13 @@
 use super::{
     super::Problem,
     Asked,
+    coverage::{self, ChangedFile, reads},
+    moved::paired,
     version::{State, Version},
 };
 use crate::{
-    manifest::{ManifestSet, find},
+    manifest::{Concern, ManifestSet, Object, find, is_compose, kustomization_in, normal, sources},
+    trust::Confinement,
     verdict::change::Changes,
 };
 use std::{
@@ -25,22 +28,54 @@ pub(super) struct Set {
     /// What `verify` takes, in each version that has it.
     pub(super) names: [Option<String>; 2],
     pub(super) states: [Option<State>; 2],
+    /// The files that it is made from in either version, from the top of the repository.
+    pub(super) sources: BTreeSet<PathBuf>,
 }
 
 impl Set {
+    fn contents(&self) -> [Option<&String>; 2] {
+        self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content))
+    }
+
     pub(super) fn differs(&self) -> bool {
-        let [before, after] = self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content));
+        let [before, after] = self.contents();
         before != after
     }
 
-    /// Whether one is the other under a new name.
-    fn is(&self, other: &Self) -> bool {
-        let ([Some(before), None], [None, Some(after)]) = (&self.states, &other.states) else { return false };
-        before.content == after.content
-            || before.redis == after.redis
-            || Path::new(&self.name).file_name() == Path::new(&other.name).file_name()
+    /// A sentence for each claim that Redis no longer mounts, or that a deployment tool would delete.
+    pub(super) fn claims_at_risk(&self) -> Vec<String> {
+        let [Some(before), Some(after)] = &self.states else { return Vec::new() };
+        let left = before.claims.difference(&after.claims);
+        let left = left.map(|claim| format!("Redis in {} no longer mounts the claim {claim}: what is on it stays behind", self.name));
+        let is_deleted = |old: &&Object| {
+            let annotation = |object: &Object, name: &str| object.json["metadata"]["annotations"][name].to_string();
+            let is_used = match old.kind() {
+                "Namespace" => after.needed.workloads().any(|workload| workload.object.namespace() == old.name()),
+                _ => after.missing.contains(&old.key()),
+            };
+            match after.needed.get(&old.key()) {
+                Some(new) => annotation(new, "helm.sh/hook").contains("upgrade"),
+                None => is_used && !annotation(old, "helm.sh/resource-policy").contains("keep"),
+            }
+        };
+        let deleted = before.needed.of_kind("PersistentVolumeClaim").chain(before.needed.of_kind("Namespace")).filter(is_deleted);
+        let deleted = deleted.map(|old| format!("Helm or a pruning apply would delete {}, which has the data of {}", old.key(), self.name));
+        left.chain(deleted).collect()
+    }
+
+    /// The images that the change brings into a set that existed before.
+    pub(super) fn new_images(&self) -> impl Iterator<Item = &str> {
+        let images = |side: usize| {
+            let containers = self.states[side].iter().flat_map(|state| state.needed.workloads()).flat_map(|workload| workload.containers());
+            containers.filter_map(|container| container.json["image"].as_str()).collect::<BTreeSet<_>>()
+        };
+        let old = images(0);
+        images(1).into_iter().filter(move |image| !old.is_empty() && !old.contains(image))
     }
 }
+
+/// The names to read, each with its sources.
+type Names = BTreeMap<String, BTreeSet<PathBuf>>;
 
 /// The sets with a Redis that the change may touch. What it does to data in a way that no test of them would show goes into `changes`.
 ///
@@ -49,99 +84,163 @@ impl Set {
 pub(super) fn sets(
     runtime: &Runtime,
     asked: &Asked<'_>,
-    versions: &[Version; 2],
+    versions: &mut [Version; 2],
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Result<Vec<Set>, Problem> {
-    let (mut systems, mut names) = (BTreeSet::new(), BTreeSet::new());
-    for version in versions {
+    let (mut systems, mut names, mut charts) = (BTreeSet::new(), Names::new(), BTreeSet::new());
+    for version in versions.iter() {
         version.enter()?;
-        systems.extend(asked.arguments.config()?.systems.into_keys());
-        names.extend(names_in(version, asked, changed)?);
+        systems.extend(asked.config()?.systems.into_keys());
+        for (name, sources) in names_in(version, asked, changed, &mut charts)? {
+            names.entry(name).or_default().extend(sources);
+        }
         let left_out = version.left_out.iter().filter(|left_out| changed.contains(&left_out.path));
         changes.undecided.extend(left_out.map(ToString::to_string));
     }
-    let names: Vec<String> = names.into_iter().collect();
     let [before, after] = versions;
     for name in asked.what.names_given().iter().filter(|name| !before.folder.join(name).exists() && !systems.contains(*name)) {
         // Neither a path nor a system: what there is instead is told as by `verify`.
-        asked.what.only(name).names(&asked.arguments.config()?)?;
+        after.what(asked).only(name).names(&asked.config()?)?;
     }
-    let states = [before.states(runtime, asked, &systems, &names)?, after.states(runtime, asked, &systems, &names)?];
-    let mut sets = Vec::new();
-    let [old, new] = states;
-    for ((name, old), new) in names.into_iter().zip(old).zip(new) {
-        let told = name.trim_start_matches("./").to_owned();
-        let old = old.unwrap_or_else(|problem| {
-            changes.undecided.push(format!("{told} could not be read as it was before: {}", before.told(&problem)));
-            None
-        });
-        let new = match new {
-            Ok(new) => new,
+    let listed: Vec<String> = names.keys().cloned().collect();
+    let old = before.states(runtime, asked, &systems, &listed)?;
+    after.confinement = before.confinement.clone().map(|of_base| Confinement { top: after.top.clone(), is_base: false, ..of_base });
+    let new = after.states(runtime, asked, &systems, &listed)?;
+    let scope = scope(asked, &versions[1], &systems, &names);
+    let files: Vec<ChangedFile<'_>> =
+        changed.iter().filter(|path| reads(&scope, path)).map(|path| ChangedFile::of(path, versions)).collect();
+    let (mut sets, mut read, [before, after]) = (Vec::new(), BTreeSet::new(), &*versions);
+    for (((name, sources), old), new) in names.into_iter().zip(old).zip(new) {
+        let (label, is_given) = (name.trim_start_matches("./").to_owned(), asked.what.names_given().contains(&name));
+        let (old, new) = match (old, new) {
             // The change broke it.
-            Err(problem) if old.is_some() => return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(after.told(&problem)) }),
-            Err(problem) => {
-                changes.undecided.push(format!("{told} cannot be read: {}", after.told(&problem)));
+            (Ok(Some(_)), Err(problem)) => return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(after.told(&problem)) }),
+            (_, Err(problem)) => {
+                let is_open = is_given || concerns_redis(&name, &sources, &files, after);
+                if is_open { &mut changes.undecided } else { &mut changes.remarks }
+                    .push(format!("{label} cannot be read: {}", after.told(&problem)));
+                read.extend(sources.into_iter().filter(|_| is_open));
                 continue;
             }
+            (Err(problem), Ok(new)) => {
+                if new.is_some() || is_given || concerns_redis(&name, &sources, &files, before) {
+                    changes.undecided.push(format!("{label} could not be read as it was before: {}", before.told(&problem)));
+                }
+                (None, new)
+            }
+            (Ok(old), Ok(new)) => (old, new),
         };
-        if old.is_some() || new.is_some() {
-            let named = |state: &Option<State>| state.as_ref().map(|_| name.clone());
-            sets.push(Set { names: [named(&old), named(&new)], states: [old, new], name: told });
-        } else if asked.what.names_given().contains(&name) {
-            changes.undecided.push(format!("{told} has no Redis that could be tested"));
+        let has_redis = old.is_some() || new.is_some();
+        // Without a Redis that runs here, only a file that cannot hide one counts as read.
+        read.extend(sources.iter().filter(|file| has_redis || !has_unknown_redis(file, &files)).cloned());
+        if has_redis {
+            let named = |state: &Option<State>| state.as_ref().map(|state| state.name.clone());
+            sets.push(Set { names: [named(&old), named(&new)], states: [old, new], name: label, sources });
+        } else if is_given {
+            changes.undecided.push(format!("{label} has no Redis that could be tested"));
         }
     }
-    let sets = moved(sets);
+    let mut sets = paired(sets, &mut changes.undecided);
     changes.undecided.extend(sets.iter().flat_map(|set| unseen(set, versions, changed)));
+    changes.undecided.extend(coverage::untested(&files, &read, &charts, versions));
     changes.undecided.sort();
     changes.undecided.dedup();
+    // An overlay that adds nothing for Redis is tested as the kustomization below it.
+    let is_copy = |set: &Set| {
+        sets.iter().any(|other| {
+            other.contents() == set.contents()
+                && other.sources.len() < set.sources.len()
+                && !other.sources.is_empty()
+                && other.sources.is_subset(&set.sources)
+        })
+    };
+    let mut copies = sets.iter().map(is_copy).collect::<Vec<_>>().into_iter();
+    sets.retain(|_| copies.next() == Some(false));
     Ok(sets)
 }
 
-/// A set that is gone under one name and new under another is the same one.
-fn moved(sets: Vec<Set>) -> Vec<Set> {
-    let (gone, mut others): (Vec<Set>, Vec<Set>) = sets.into_iter().partition(|set| set.states[1].is_none());
-    for set in gone {
-        match others.iter_mut().find(|other| set.is(other)) {
-            Some(other) => {
-                let ([before, _], [name, _]) = (set.states, set.names);
-                (other.states[0], other.names[0]) = (before, name);
-            }
-            None => others.push(set),
+/// Whether a changed source of a set without a running Redis is about one all the same, such as a kustomization with `helmCharts`.
+fn has_unknown_redis(source: &Path, files: &[ChangedFile<'_>]) -> bool {
+    files.iter().any(|file| file.path == source && file.concerns[0].parts != file.concerns[1].parts)
+}
+
+/// Whether the change may concern a Redis in a set that cannot be read.
+fn concerns_redis(name: &str, sources: &BTreeSet<PathBuf>, files: &[ChangedFile<'_>], version: &Version) -> bool {
+    // A set of one file is unaffected by the rest of that file.
+    let is_other_part =
+        |file: &ChangedFile<'_>| version.folder.join(name) == version.top.join(file.path) && file.concerns[0] == file.concerns[1];
+    files.iter().any(|file| reads(sources, file.path) && !is_other_part(file)) && has_redis(sources, version)
+}
+
+fn has_redis(sources: &BTreeSet<PathBuf>, version: &Version) -> bool {
+    let mut open: Vec<PathBuf> = sources.iter().cloned().collect();
+    while let Some(source) = open.pop() {
+        let whole = version.top.join(&source);
+        if !Concern::of(&version.top, &source).is_empty() {
+            return true;
+        } else if !whole.is_symlink() {
+            open.extend(fs::read_dir(whole).into_iter().flatten().flatten().map(|entry| source.join(entry.file_name())));
         }
     }
-    others
+    false
+}
+
+/// The part of the repository that the user asked about.
+fn scope(asked: &Asked<'_>, version: &Version, systems: &BTreeSet<String>, names: &Names) -> BTreeSet<PathBuf> {
+    let given = asked.what.names_given();
+    let paths = given.iter().filter(|name| !systems.contains(*name)).map(Path::new).chain(given.is_empty().then_some(Path::new("")));
+    paths.filter_map(|path| version.in_repository(path)).chain(names.values().flatten().cloned()).collect()
 }
 
 /// What is tried of the version in the current folder: what the user named, or else the systems of the config file and every other Redis that a
-/// changed file may belong to.
-fn names_in(version: &Version, asked: &Asked<'_>, changed: &[PathBuf]) -> Result<Vec<String>, Problem> {
-    let given = asked.what.names_given();
-    if !given.is_empty() {
-        return Ok(given.to_vec());
+/// changed file may belong to. Adds the charts that may have a Redis to `charts`.
+fn names_in(version: &Version, asked: &Asked<'_>, changed: &[PathBuf], charts: &mut BTreeSet<PathBuf>) -> Result<Names, Problem> {
+    let (given, systems) = (asked.what.names_given(), asked.config()?.systems);
+    let shared: BTreeSet<PathBuf> = asked.what.shared_files().filter_map(|file| version.in_repository(file)).collect();
+    let mut sources_of = |path: &Path| {
+        let own = sources(path);
+        let linked = own.iter().filter_map(|source| source.canonicalize().ok());
+        let own: BTreeSet<PathBuf> = own.iter().cloned().chain(linked).filter_map(|source| version.in_repository(&source)).collect();
+        if path.join("Chart.yaml").is_file() && has_redis(&own, version) {
+            charts.extend(version.in_repository(path));
+        }
+        own.union(&shared).cloned().collect::<BTreeSet<_>>()
+    };
+    let named = if given.is_empty() { systems.keys().cloned().collect() } else { given.to_vec() };
+    let path_of = |name: &String| {
+        asked
+            .what
+            .manifests_given()
+            .or(systems.get(name).map(|system| system.manifests.as_path()))
+            .map_or_else(|| name.into(), Path::to_owned)
+    };
+    let mut names: Names =
+        named.into_iter().map(|name| (sources_of(&path_of(&name)), name)).map(|(sources, name)| (name, sources)).collect();
+    if given.is_empty() {
+        let whole = |path: &Path| path.canonicalize().unwrap_or_else(|_| normal(&version.folder.join(path)));
+        let is_tested = |path: &Path| systems.values().any(|system| whole(&system.manifests) == whole(path));
+        for found in find(Path::new(".")).map_err(anyhow::Error::from)?.into_iter().filter(|found| !is_tested(&found.path)) {
+            let sources = sources_of(&found.path);
+            // Plain manifests may use an object from any other folder, and cost little to read.
+            let is_plain =
+                kustomization_in(&found.path).is_none() && !found.path.join("Chart.yaml").is_file() && !is_compose_file(&found.path);
+            let is_part = |system: &String| names.get(system).is_some_and(|of_system| sources.is_subset(of_system));
+            if (is_plain || changed.iter().any(|path| reads(&sources, path))) && !systems.keys().any(is_part) {
+                names.insert(found.path.display().to_string(), sources);
+            }
+        }
     }
-    let whole = |path: &Path| path.canonicalize().unwrap_or_else(|_| version.folder.join(path));
-    let changed: Vec<PathBuf> = changed.iter().map(|path| version.top.join(path)).collect();
-    // What changes of a submodule is its folder.
-    let is_touched = |home: &Path| changed.iter().any(|path| path.starts_with(whole(home)) || whole(home).starts_with(path));
-    let systems = asked.arguments.config()?.systems;
-    let is_tested =
-        |path: &Path| systems.values().map(|system| whole(&system.manifests)).any(|own| path.starts_with(&own) || own.starts_with(path));
-    let found = find(Path::new(".")).map_err(anyhow::Error::from)?;
-    let found = found.into_iter().filter(|found| is_touched(&found.home) && !is_tested(&whole(&found.path)));
-    let found: Vec<String> = found.map(|found| found.path.display().to_string()).collect();
-    Ok(systems.keys().cloned().chain(found).collect())
+    Ok(names)
+}
+
+fn is_compose_file(path: &Path) -> bool {
+    fs::read_to_string(path).is_ok_and(|text| is_compose(&text))
 }
 
 /// What the change does that a test of the set does not show.
 fn unseen(set: &Set, versions: &[Version; 2], changed: &[PathBuf]) -> Vec<String> {
     let mut all = Vec::new();
-    if let [Some(before), Some(after)] = &set.states {
-        for claim in before.claims.difference(&after.claims) {
-            all.push(format!("Redis in {} no longer mounts the claim {claim}: what is on it stays behind", set.name));
-        }
-    }
     for (version, (state, name)) in versions.iter().zip(set.states.iter().zip(&set.names)) {
         let (Some(state), Some(name)) = (state, name) else { continue };
         let own = version.folder.join(name);

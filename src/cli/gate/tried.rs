@@ -1,11 +1,20 @@
 //! Runs `verify` in a version of the files, unless the same was run before.
 
-use super::{super::Problem, Asked, past, sets::Set, version::Version};
+use super::{
+    super::{Problem, target::is_without_registries},
+    Asked, past,
+    sets::Set,
+    version::Version,
+};
 use crate::verdict::{ScenarioResult, Verdict, survival::Event};
 use anyhow::Context as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Deserialize;
-use std::{env, path::Path, process::Stdio};
+use std::{env, fs, path::Path, process::Stdio};
 use tokio::process::Command;
+
+/// Upgrades that run on this machine at the same time, each in a process of its own.
+const AT_ONCE: usize = 4;
 
 /// As much of the JSON report as is compared.
 #[derive(Deserialize)]
@@ -25,15 +34,76 @@ struct GuaranteeOf {
     scenarios: Vec<ScenarioResult>,
 }
 
-/// What each set came to in a version; an empty verdict where the version has none.
+/// For each set its verdict before the change, after it, and of the upgrade; an empty one where nothing was to be tried.
 ///
 /// # Errors
-/// The run gave no report.
-pub(super) async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>, events: &[Event]) -> Result<Vec<Verdict>, Problem> {
-    let side = version.side;
-    let what = asked.what.within(&version.folder, asked.here);
+/// A run gave no report.
+pub(super) async fn all(versions: &[Version; 2], sets: &[Set], asked: &Asked<'_>) -> Result<Vec<[Verdict; 3]>, Problem> {
+    let at_once = if asked.what.place.is_local() { AT_ONCE } else { 1 };
+    let upgrades = stream::iter(sets).map(|set| upgrade(&versions[1], set, asked)).buffered(at_once).try_collect::<Vec<_>>();
+    let (before, after) = (verdicts(&versions[0], sets, asked), verdicts(&versions[1], sets, asked));
+    // A cluster or a namespace is for one run at a time.
+    let (before, after, upgrades) =
+        if at_once > 1 { futures::try_join!(before, after, upgrades)? } else { (before.await?, after.await?, upgrades.await?) };
+    Ok(before.into_iter().zip(after).zip(upgrades).map(|((before, after), upgrade)| [before, after, upgrade]).collect())
+}
+
+/// Whether a remark says that a program of this machine ran for an image.
+pub(super) fn names_a_stand_in(remark: &str) -> bool {
+    remark.contains(" in its place")
+}
+
+/// Why a new image is not tested, if its registry was asked in vain.
+pub(super) fn failed_pull(image: &str, remarks: &[String]) -> Option<String> {
+    let remark = remarks.iter().find(|remark| remark.starts_with(&format!("{image}: ")) && remark.contains(" in its place: "))?;
+    Some(format!("the new image was not tested: {remark}"))
+}
+
+fn cache_unless_pull_failed(key: &str, verdict: &Verdict) {
+    // The registry may give the image next time.
+    if is_without_registries() || !verdict.remarks.iter().any(|remark| remark.contains(" in its place: ")) {
+        past::keep(key, verdict);
+    }
+}
+
+/// Applies the set as it is after the change over the set as it was.
+async fn upgrade(version: &Version, set: &Set, asked: &Asked<'_>) -> Result<Verdict, Problem> {
+    let is_asked = (asked.events.is_empty() || asked.events.contains(&Event::Upgrade)) && asked.what.takes("GEN-9");
+    let [Some(old), Some(new)] = &set.states else { return Ok(Verdict::default()) };
+    if !is_asked || old.needed.hashes() == new.needed.hashes() {
+        return Ok(Verdict::default());
+    }
+    let what = version.what(asked).of_a_path();
+    let mut options = what.options(asked.config.as_deref());
+    options.extend(["--event".into(), Event::Upgrade.to_string(), "--from-supplied".into()]);
+    let key = |options: &[String]| past::key(&format!("{}{}{}", set.name, old.content, new.places), options);
+    if let Some(known) = past::read(&key(&options)) {
+        return Ok(known);
+    }
+    // The old manifests are rendered already, with their own values.
+    let file = tempfile::Builder::new().prefix("base").suffix(".yaml").tempfile_in(version.top.with_file_name(""));
+    let file = file.context("there is no temporary file")?;
+    fs::write(&file, old.needed.to_yaml()?).context("the old manifests cannot be written")?;
+    let from = ["--from".to_owned(), file.path().display().to_string()];
+    let path = Path::new(".").join(&new.manifests).components().collect::<std::path::PathBuf>().display().to_string();
+    let report = run(version, &[&path], &[&options[..], &from].concat(), &what.evidence).await?;
+    let scenarios = report.guarantees.into_iter().flat_map(|guarantee| guarantee.scenarios);
+    let system = set.names[1].clone().unwrap_or_default();
+    let scenarios = scenarios.map(|scenario| ScenarioResult { system: system.clone(), ..scenario }).collect();
+    let verdict = Verdict { scenarios, remarks: report.remarks, interrupted: report.run.interrupted };
+    cache_unless_pull_failed(&key(&options), &verdict);
+    Ok(verdict)
+}
+
+/// What each set came to in a version.
+async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>) -> Result<Vec<Verdict>, Problem> {
+    let (side, what) = (version.side, version.what(asked));
+    let events: Vec<&Event> = asked.events.iter().filter(|event| **event != Event::Upgrade).collect();
+    if events.is_empty() && !asked.events.is_empty() {
+        return Ok(vec![Verdict::default(); sets.len()]);
+    }
     let events = events.iter().flat_map(|event| ["--event".to_owned(), event.to_string()]);
-    let options: Vec<String> = what.options(asked.arguments.config.as_deref()).into_iter().chain(events).collect();
+    let options: Vec<String> = what.options(asked.config.as_deref()).into_iter().chain(events).collect();
     // A pull changes what the images of the cache are, and with them the key.
     let key = |set: &Set| Some(past::key(&set.states[side].as_ref()?.places, &options));
     let known = |set: &Set| key(set).map_or_else(|| Some(Verdict::default()), |key| past::read(&key));
@@ -47,7 +117,7 @@ pub(super) async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>,
             let scenarios = scenarios.iter().filter(|scenario| scenario.system == *name).cloned().collect();
             let verdict = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.run.interrupted };
             if let Some(key) = key(&sets[index]) {
-                past::keep(&key, &verdict);
+                cache_unless_pull_failed(&key, &verdict);
             }
             verdicts[index] = Some(verdict);
         }
@@ -58,9 +128,12 @@ pub(super) async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>,
 async fn run(version: &Version, names: &[&String], options: &[String], evidence: &Path) -> Result<Report, Problem> {
     let program = env::current_exe().context("this program cannot be started again")?;
     let mut command = Command::new(program);
-    command.arg("verify").args(names).args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
+    command.arg("verify").args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
     // A comparison must not depend on timing.
-    command.arg("--no-config-limits");
+    command.args(["--no-config-limits", "--"]).args(names);
+    if let Some(confinement) = &version.confinement {
+        command.env_clear().envs(confinement.environment());
+    }
     // Whoever ends this process ends the run.
     let output = command
         .current_dir(&version.folder)

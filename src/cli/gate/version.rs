@@ -1,13 +1,17 @@
 //! A version of the files in a folder of its own, and what stands in it under the name of a manifest set.
 
-use super::{super::Problem, Asked};
+use super::{
+    super::{Problem, what::What},
+    Asked, untrusted,
+};
 use crate::{
     case::Subject,
-    manifest::{ManifestError, ManifestSet, ObjectKey, Roles, Workload},
+    manifest::{ManifestError, ManifestSet, ObjectKey, Roles, Workload, compose, normal},
     spec::BUILT_IN,
+    trust::{self, Confinement},
     versions::{LeftOut, Repository, VersionError},
 };
-use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use std::{
     collections::BTreeSet,
     env,
@@ -16,12 +20,19 @@ use std::{
 };
 use tokio::runtime::Runtime;
 
+/// Sets that are rendered at the same time, each by a process of its own.
+const AT_ONCE: usize = 8;
+
 /// All files of a version.
 pub(super) struct Version {
     /// Where they begin.
     pub(super) top: PathBuf,
     /// From where paths are told: what the user's current folder is there, or the beginning.
     pub(super) folder: PathBuf,
+    /// The same folder in the other version.
+    other: PathBuf,
+    /// What it may reach outside; `None` if the change is trusted.
+    pub(super) confinement: Option<Confinement>,
     /// What comes with the program, where the folder is no checkout of it.
     program: PathBuf,
     /// What is not there.
@@ -37,6 +48,12 @@ pub(super) struct State {
     pub(super) content: String,
     /// The same where the lines are the same as well.
     pub(super) places: String,
+    /// What Redis needs.
+    pub(super) needed: ManifestSet,
+    /// What `verify` takes for it.
+    pub(super) name: String,
+    /// The path that was read.
+    pub(super) manifests: PathBuf,
     /// The workloads that run Redis.
     pub(super) redis: BTreeSet<String>,
     /// The claims that they mount.
@@ -51,13 +68,23 @@ pub(super) struct State {
 pub(super) type States = Vec<Result<Option<State>, Problem>>;
 
 impl Version {
-    pub(super) fn write(repository: &Repository, id: &str, side: usize, scratch: &Path, is_whole: bool) -> Result<Self, VersionError> {
-        let top = scratch.join(["before", "after"][side]);
+    pub(super) fn write(repository: &Repository, id: &str, side: usize, scratch: &Path, below: &Path) -> Result<Self, VersionError> {
+        let [top, other] = [side, 1 - side].map(|side| scratch.join(["before", "after"][side]));
         let left_out = repository.write(id, &top)?;
-        let folder = if is_whole { top.clone() } else { top.join(&repository.below) };
+        let folder: PathBuf = top.join(below).components().collect();
         // In this version it may not be there yet, or no longer.
         std::fs::create_dir_all(&folder)?;
-        Ok(Self { top, folder, program: scratch.join("program"), left_out, side })
+        Ok(Self { top, folder, other: other.join(below), confinement: None, program: scratch.join("program"), left_out, side })
+    }
+
+    /// What the user asked for, with the files of this version.
+    pub(super) fn what(&self, asked: &Asked<'_>) -> What {
+        asked.what.within(&self.folder, &self.other, asked.here)
+    }
+
+    /// A path from this version's folder, as it is from the top of the repository; `None` if it is outside.
+    pub(super) fn in_repository(&self, path: &Path) -> Option<PathBuf> {
+        Some(normal(&self.folder.join(path)).strip_prefix(&self.top).ok()?.to_owned())
     }
 
     /// Enters the folder: manifests and the config file name each other by relative paths.
@@ -73,15 +100,17 @@ impl Version {
 
     /// What each name stands for; nothing where it has no Redis. `systems` are names of the config file in any version.
     pub(super) fn states(
-        &self,
+        &mut self,
         runtime: &Runtime,
         asked: &Asked<'_>,
         systems: &BTreeSet<String>,
         names: &[String],
     ) -> Result<States, Problem> {
         self.enter()?;
-        let (config, what) = (asked.arguments.config()?, asked.what.within(&self.folder, asked.here));
-        let images = format!("{:?}", config.images);
+        let (config, what) = (asked.config()?, self.what(asked));
+        // The programs of both versions may be those of the base.
+        let images = format!("{:?}", config.images).replace(&self.top.with_file_name("before").display().to_string(), "");
+        trust::replace(self.confinement.take());
         let subject = |name: &String| {
             let is_there = if systems.contains(name) {
                 config.systems.contains_key(name)
@@ -91,14 +120,22 @@ impl Version {
             if !is_there {
                 return Ok(None);
             }
-            Ok(what.only(name).subjects(&config, &self.program)?.into_iter().next())
+            let mut paths = config.systems.get(name).into_iter().flat_map(|system| [&system.features, &system.manifests]);
+            if let Some(path) = paths.find(|path| !trust::admits_path(path)) {
+                return Err(anyhow::anyhow!(trust::outside_message(path)).into());
+            }
+            let name = compose::override_of(Path::new(name)).map_or_else(|| name.clone(), |file| file.display().to_string());
+            let subject = what.only(&name).subjects(&config, &self.program)?.into_iter().next();
+            Ok(subject.inspect(|subject| untrusted::record_scripts(&subject.system)))
         };
         let subjects: Vec<Result<Option<Arc<Subject>>, Problem>> = names.iter().map(subject).collect();
         let states = subjects.into_iter().map(async |subject| match subject? {
             Some(subject) => self.state(&subject, &images).await,
             None => Ok(None),
         });
-        Ok(runtime.block_on(join_all(states)))
+        let states = runtime.block_on(stream::iter(states).buffered(AT_ONCE).collect());
+        self.confinement = trust::replace(None);
+        Ok(states)
     }
 
     async fn state(&self, subject: &Subject, images: &str) -> Result<Option<State>, Problem> {
@@ -127,7 +164,17 @@ impl Version {
         let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
         let claims = redis.iter().flat_map(|key| claims(&whole, key)).collect();
         let redis = redis.into_iter().map(ToString::to_string).collect();
-        Ok(Some(State { content, places, redis, claims, missing: needed.missing, twice }))
+        Ok(Some(State {
+            name: subject.system.name.clone(),
+            content,
+            places,
+            redis,
+            claims,
+            missing: needed.missing,
+            twice,
+            needed: needed.set,
+            manifests: subject.system.manifests.clone(),
+        }))
     }
 }
 
@@ -139,5 +186,10 @@ fn claims(set: &ManifestSet, key: &ObjectKey) -> Vec<String> {
     let mounted = mounted.filter_map(|(_, volume)| volume.pointer("/persistentVolumeClaim/claimName")?.as_str().map(ToOwned::to_owned));
     let templates = object.items_at("/spec/volumeClaimTemplates");
     let templates = templates.filter_map(|(_, claim)| Some(format!("{}-{}", claim.pointer("/metadata/name")?.as_str()?, key.name)));
-    mounted.chain(templates).map(|name| format!("{}/{name}", key.namespace)).collect()
+    let on_host = |name: &str| {
+        let volume = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == name)?.json["metadata"]["annotations"]
+            .get(compose::VOLUME)?;
+        Some(format!(" ({})", volume.as_str()?))
+    };
+    mounted.chain(templates).map(|name| format!("{}/{name}{}", key.namespace, on_host(&name).unwrap_or_default())).collect()
 }

@@ -1,10 +1,13 @@
 //! Asks Docker Compose what it makes of its files: only it resolves variables, `extends` and `env_file`. It needs no Docker daemon.
 
 use super::{Remarks, model, written::Written};
-use crate::manifest::{
-    ManifestError,
-    program::{self, Output},
-    quoted::Quoted,
+use crate::{
+    manifest::{
+        ManifestError,
+        program::{self, Output},
+        quoted::Quoted,
+    },
+    trust,
 };
 use serde_json::Value;
 use std::{
@@ -15,6 +18,8 @@ use std::{
 /// The files as one, with what the user must know; `None` where there is no Docker Compose.
 pub(super) async fn resolve(files: &[PathBuf], written: &Written) -> Result<Option<(Value, Remarks)>, ManifestError> {
     let Some(result) = config(files).await? else { return Ok(None) };
+    let remedy =
+        if trust::is_confined() { "pass it with --env, or set it in a file .env" } else { "set it in the environment or in a file .env" };
     // A wrapper around Docker Compose may lose its exit code.
     let result = result.and_then(|output| match model(&output.text) {
         model if model["services"].is_object() => Ok((model, output.warnings)),
@@ -22,7 +27,7 @@ pub(super) async fn resolve(files: &[PathBuf], written: &Written) -> Result<Opti
     });
     let (model, warnings) = result.map_err(|words| {
         if let Some(name) = required(&words) {
-            let words = format!("the variable {name} is required and not set: set it in the environment or in a file .env");
+            let words = format!("the variable {name} is required and not set: {remedy}");
             return ManifestError::Compose { place: written.place_of_variable(name), words };
         }
         let place = written.place_of_words(&words);
@@ -31,7 +36,7 @@ pub(super) async fn resolve(files: &[PathBuf], written: &Written) -> Result<Opti
     })?;
     let mut remarks = Remarks::new();
     for name in warnings.iter().filter_map(|warning| unset(warning)) {
-        let words = format!("the variable {name} is not set and taken as empty: set it in the environment or in a file .env");
+        let words = format!("the variable {name} is not set and taken as empty: {remedy}");
         remarks.push((written.place_of_variable(name), words));
     }
     Ok(Some((model, remarks)))
@@ -43,10 +48,12 @@ async fn config(files: &[PathBuf]) -> Result<Option<Result<Output, String>>, Man
     if let Ok(docker) = which::which("docker")
         && program::run(&docker, ["compose", "version"]).await?.is_ok()
     {
-        return program::run(&docker, std::iter::once("compose".into()).chain(arguments)).await.map(Some);
+        return program::run_with(&docker, std::iter::once("compose".into()).chain(arguments), trust::compose_environment())
+            .await
+            .map(Some);
     }
     match which::which("docker-compose") {
-        Ok(compose) => program::run(Path::new(&compose), arguments).await.map(Some),
+        Ok(compose) => program::run_with(Path::new(&compose), arguments, trust::compose_environment()).await.map(Some),
         Err(_) => Ok(None),
     }
 }

@@ -20,6 +20,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+pub(crate) use storage::keep_anonymous_volumes;
 
 /// The label by which Docker Compose marks what belongs to a service; its value is the service's name.
 const SERVICE: &str = "com.docker.compose.service";
@@ -56,13 +57,14 @@ pub(super) async fn load(path: &Path) -> Result<Option<ManifestSet>, ManifestErr
 pub(crate) async fn load_with_images(path: &Path, images: BTreeMap<u16, String>) -> Result<Option<ManifestSet>, ManifestError> {
     let files = files_of(path);
     let Some(first) = files.first() else { return Ok(None) };
-    let folder = first.parent().unwrap_or(Path::new("")).to_owned();
+    let folder = files::normal(first.parent().unwrap_or(Path::new("")));
     let read = files.clone();
     let written = blocking(path, move || Written::read(&read)).await?;
     if !written.has_services() {
         return Ok(None);
     }
     written.check()?;
+    written.check_references(0)?;
     let resolved = if path == Path::new(STANDARD_INPUT) { None } else { client::resolve(&files, &written).await? };
     blocking(path, move || {
         let ((mut model, mut remarks), left_out) = match resolved {
@@ -86,10 +88,21 @@ pub(crate) async fn load_with_images(path: &Path, images: BTreeMap<u16, String>)
     .await
 }
 
+/// The annotation of a claim that says which volume or folder of the host it is.
+pub(crate) const VOLUME: &str = "redis-conformance.io/compose-volume";
+
+/// The file that Docker Compose reads by default after this one.
+pub(crate) fn override_of(file: &Path) -> Option<PathBuf> {
+    let overrides = NAMES.iter().map(|name| file.with_file_name(name.replace('.', ".override.")));
+    overrides.filter(|_| file.is_file() && NAMES.iter().any(|name| file.ends_with(name))).find(|file| file.is_file())
+}
+
 /// The files that Docker Compose reads for a path, the one that overrides the other last.
 pub(crate) fn files_of(path: &Path) -> Vec<PathBuf> {
     if !path.is_dir() {
-        return vec![path.to_owned()];
+        let mut overridden = NAMES.iter().map(|name| path.with_file_name(name));
+        let overridden = overridden.find(|file| override_of(file).is_some_and(|file| file == path));
+        return overridden.iter().map(PathBuf::as_path).chain([path]).map(files::normal).collect();
     }
     let Some(file) = NAMES.iter().map(|name| path.join(name)).find(|file| file.is_file()) else { return Vec::new() };
     let overrides = NAMES.iter().map(|name| path.join(name.replace('.', ".override."))).find(|file| file.is_file());
@@ -107,6 +120,30 @@ fn unescaped(value: Value) -> Value {
 }
 
 impl Project {
+    /// A path of the model, relative to the current folder if it is below it. Docker Compose makes all of them absolute.
+    fn path(&self, path: &str) -> PathBuf {
+        let path = files::normal(&self.folder.join(path));
+        let here = std::env::current_dir().ok().filter(|_| self.folder.is_relative());
+        let path = here.and_then(|here| Some(path.strip_prefix(here).ok()?.to_owned())).unwrap_or(path);
+        if path.as_os_str().is_empty() { PathBuf::from(".") } else { path }
+    }
+
+    /// Which volume of the host a named volume is. A change of this text leaves the data behind.
+    fn volume(&self, key: &str) -> String {
+        let (definition, name) = (&self.model["volumes"][key], self.written.volume_name(key));
+        let variables = files::read_text(&self.folder.join(".env")).unwrap_or_default();
+        let project = variables.lines().find_map(|line| line.strip_prefix("COMPOSE_PROJECT_NAME="));
+        let project = project.or(self.folder.file_name().and_then(|name| name.to_str()));
+        let owner = match project {
+            _ if !matches!(definition["external"], Value::Null | Value::Bool(false)) => ", external".to_owned(),
+            Some(project) if name == key => format!(" of project {}", project.trim_matches(['"', '\''])),
+            _ => String::new(),
+        };
+        let options = map(definition, "/driver_opts").iter().filter(|(option, _)| *option != "o");
+        let options = options.map(|(option, value)| format!(", {option} {value}"));
+        [format!("volume {name}"), owner].into_iter().chain(options).collect()
+    }
+
     fn into_set(self, remarks: Remarks, mut left_out: LeftOut) -> Result<ManifestSet, ManifestError> {
         let mut set = ManifestSet { remarks, ..ManifestSet::default() };
         for (name, service) in map(&self.model, "/services") {

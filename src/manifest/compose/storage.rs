@@ -1,11 +1,14 @@
 //! What a service finds in its file system: named volumes and folders for data as claims, anonymous volumes, and files with their content.
 
 use super::service::{POD, Pod, allowed, append};
-use crate::manifest::{
-    ManifestError, ManifestSet, Object, Place, files,
-    json::{list, map, text},
-    pointer,
-    roles::Redis,
+use crate::{
+    manifest::{
+        ManifestError, ManifestSet, Object, Place, Roles, files,
+        json::{list, map, text},
+        pointer,
+        roles::Redis,
+    },
+    trust,
 };
 use serde_json::{Value, json};
 use std::{
@@ -104,6 +107,25 @@ pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Op
     Some(claim(&format!("folder-{name}"), &data.place))
 }
 
+/// The set with a claim for each anonymous volume: `docker compose up` passes those on to the container that it creates again.
+pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
+    let mut set = set.clone();
+    for redis in Roles::of(&set).redis {
+        let (id, volumes) = (&redis.server.id, format!("{POD}/volumes"));
+        let Some(service) = set.objects.iter_mut().find(|object| object.key() == id.workload) else { continue };
+        let mount = service.at(&redis.data.mount).map(|mount| mount["name"].clone()).unwrap_or_default();
+        let is_anonymous = |volume: &Value| volume["name"] == mount && volume["emptyDir"].is_object();
+        let at = service.items_at(&volumes).find(|(_, volume)| is_anonymous(volume)).map(|(at, _)| at);
+        if let Some(at) = at.filter(|_| service.is_of_compose() && !service.has_data_in_container()) {
+            let claim = claim(&format!("anonymous-{}-{}", service.name(), redis.data.mount_path), &service.place_of(&at));
+            pointer::set(&mut service.json, &at, json!({ "name": mount, "persistentVolumeClaim": { "claimName": claim.name() } }));
+            set.objects.push(claim);
+            set.settle();
+        }
+    }
+    set
+}
+
 /// Whether a folder is for data: there is none yet, or nothing in it but what Redis writes.
 fn is_for_data(folder: &Path) -> io::Result<bool> {
     if !folder.exists() {
@@ -129,13 +151,21 @@ impl Pod<'_> {
                 // The container's own file system is new at each start, as memory is.
                 Source::Memory => {}
                 Source::Named(name) if is_tmpfs(&self.project.model, &name) => {}
-                Source::Named(name) => self.claim(&name, &target, read_only, &place),
+                Source::Named(name) => {
+                    self.claim(&self.project.written.volume_name(&name), &self.project.volume(&name), &target, read_only, &place);
+                }
                 Source::Path(path) => {
-                    let path = files::normal(&self.project.folder.join(&path));
-                    let path = if path.as_os_str().is_empty() { PathBuf::from(".") } else { path };
-                    match is_for_data(&path).map(|is_for_data| is_for_data || path.is_dir() && content(&path).is_err()) {
-                        Ok(true) => self.claim(&format!("folder-{}", path.display()), &target, read_only, &place),
-                        _ => self.files("ConfigMap", &path, &target, read_only, &place),
+                    let path = self.project.path(&path);
+                    // The name must be the same in every copy of the project.
+                    let name = format!("folder-{}", path.strip_prefix(&self.project.folder).unwrap_or(&path).display());
+                    if !trust::admits_path(&path) {
+                        self.remarks
+                            .push((place.clone(), format!("{}; an empty volume is mounted at {target}", trust::outside_message(&path))));
+                        self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);
+                    } else if is_for_data(&path).is_ok_and(|is_for_data| is_for_data || path.is_dir() && content(&path).is_err()) {
+                        self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);
+                    } else {
+                        self.files("ConfigMap", &path, &target, read_only, &place);
                     }
                 }
             }
@@ -147,7 +177,7 @@ impl Pod<'_> {
                 let target = if target.starts_with('/') { target.to_owned() } else { format!("{folder}/{target}") };
                 let place = self.place(field, name);
                 match self.project.model[field][name]["file"].as_str() {
-                    Some(path) => self.files(kind, &files::normal(&self.project.folder.join(path)), &target, true, &place),
+                    Some(path) => self.files(kind, &self.project.path(path), &target, true, &place),
                     None => self.remarks.push((place, format!("{name} is no file, and {} does not get it", self.name))),
                 }
             }
@@ -155,8 +185,10 @@ impl Pod<'_> {
     }
 
     /// A claim that outlives the pod; services with the same one share it.
-    fn claim(&mut self, name: &str, target: &str, read_only: bool, place: &Place) {
-        self.others.push(claim(name, place));
+    fn claim(&mut self, name: &str, on_host: &str, target: &str, read_only: bool, place: &Place) {
+        let mut object = claim(name, place);
+        object.json["metadata"]["annotations"] = json!({ super::VOLUME: on_host });
+        self.others.push(object);
         let volume = json!({ "persistentVolumeClaim": { "claimName": allowed(name) } });
         put(&mut self.deployment, volume, json!({ "mountPath": target, "readOnly": read_only }), place);
     }

@@ -1,16 +1,25 @@
 //! Compose files as they are written: where each field stands, and what only Docker Compose could resolve.
 
 use super::{LeftOut, Remarks};
-use crate::manifest::{
-    ManifestError, Object, Place, files,
-    json::{every_text, map},
-    pointer, yaml,
+use crate::{
+    manifest::{
+        ManifestError, Object, Place, files,
+        json::{every_text, map},
+        pointer, yaml,
+    },
+    trust,
 };
 use serde_json::Value;
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// Fields whose content is in other files.
 const ELSEWHERE: [&str; 2] = ["env_file", "extends"];
+
+/// How deep `include` and `extends` are followed.
+const MAX_DEPTH: usize = 8;
 
 /// One or two files; the second overrides the first.
 pub(super) struct Written {
@@ -51,6 +60,47 @@ impl Written {
             }
         }
         Ok(())
+    }
+
+    /// Refuses the files that Docker Compose would read outside the repository, if the change is not trusted.
+    pub(super) fn check_references(&self, depth: usize) -> Result<(), ManifestError> {
+        for (text, file) in self.files.iter().filter(|_| trust::is_confined()) {
+            trust::note_compose_variables(text);
+            let of_services = map(&file.json, "/services").keys().flat_map(|name| {
+                ["env_file", "label_file", "extends/file"].map(|field| format!("{}/{field}", pointer::join("/services", name)))
+            });
+            let of_files = ["/configs", "/secrets"]
+                .into_iter()
+                .flat_map(|at| map(&file.json, at).keys().map(move |name| format!("{}/file", pointer::join(at, name))));
+            for at in of_services.chain(of_files).chain(["/include".to_owned()]) {
+                let mut written = Vec::new();
+                file.at(&at).into_iter().for_each(|value| every_text(value, &mut written));
+                for written in written {
+                    let path = files::normal(&file.place.file.parent().unwrap_or(Path::new("")).join(written));
+                    let is_nested = at == "/include" || at.ends_with("/extends/file");
+                    // A variable or a URL can lead anywhere.
+                    let is_admitted =
+                        if written.contains(['$', '~', ':']) { trust::admits_reference(written) } else { trust::admits_path(&path) };
+                    if !is_admitted || is_nested && depth == MAX_DEPTH {
+                        return Err(ManifestError::Compose {
+                            place: file.place_of(&at),
+                            words: trust::outside_message(Path::new(written)),
+                        });
+                    }
+                    if is_nested && path.is_file() && path.extension().is_none_or(|extension| extension != "env") {
+                        Self::read(&[path])?.check_references(depth + 1)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The name of a volume on the host, as far as the files decide it.
+    pub(super) fn volume_name(&self, key: &str) -> String {
+        let written = |at: &str| self.files.iter().rev().find_map(|(_, file)| file.str_at(at));
+        let own = written(&format!("{}/name", pointer::join("/volumes", key))).map(str::to_owned);
+        own.unwrap_or_else(|| written("/name").map_or_else(|| key.to_owned(), |project| format!("{project}-{key}")))
     }
 
     /// Where a field stands, or its entry with that key or text.

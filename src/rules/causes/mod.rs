@@ -1,5 +1,7 @@
 //! The registry of rules. Each has one file.
 
+mod append_only_file_ignored;
+mod append_only_ignores_snapshot;
 mod clients_cannot_connect;
 mod cluster_node_loses_identity;
 mod cluster_not_formed;
@@ -9,15 +11,19 @@ mod config_file_not_read;
 mod container_does_not_start;
 mod data_directory_not_writable;
 mod data_file_removed;
+mod data_format_unreadable;
 mod data_on_no_volume;
 mod data_on_temporary_volume;
+mod data_path_changed;
 mod empty_master_wipes_replicas;
 mod grace_period_too_short;
+mod image_change_not_tested;
 mod image_not_available;
 mod independent_masters;
 mod no_automatic_failover;
 mod no_master;
 mod no_promotable_replica;
+mod old_data_not_persistent;
 mod out_of_memory;
 mod persistence_off;
 mod pod_not_created;
@@ -29,6 +35,7 @@ mod protected_mode;
 mod readiness_probe_fails;
 mod replica_cannot_connect;
 mod replica_cannot_log_in;
+mod rollback_loses_data;
 mod rollout_waits_for_volume;
 mod second_master;
 mod sentinel_cannot_log_in;
@@ -42,7 +49,9 @@ mod sigterm_not_delivered;
 mod snapshot_only;
 mod split_brain_writes;
 mod too_few_replicas_to_write;
+mod update_refused;
 mod variable_without_effect;
+mod volume_replaced;
 
 use crate::rules::Rule;
 
@@ -50,6 +59,15 @@ use crate::rules::Rule;
 pub(super) const RULES: &[Rule] = &[
     cluster_not_formed::RULE,
     image_not_available::RULE,
+    update_refused::RULE,
+    image_change_not_tested::RULE,
+    rollback_loses_data::RULE,
+    old_data_not_persistent::RULE,
+    data_format_unreadable::RULE,
+    volume_replaced::RULE,
+    data_path_changed::RULE,
+    append_only_ignores_snapshot::RULE,
+    append_only_file_ignored::RULE,
     empty_master_wipes_replicas::RULE,
     data_on_no_volume::RULE,
     data_on_temporary_volume::RULE,

@@ -33,7 +33,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             ("the new pod starts while the old one still takes writes", "")
         }
         SymptomKind::Lost { .. } if early && !shard.persistence.append_only => {
-            ("the new pod starts before the old one has saved", ": set strategy.type to Recreate, or turn on appendonly")
+            ("the new pod starts before the old one has saved", ": set strategy.type to Recreate")
         }
         _ => return None,
     };

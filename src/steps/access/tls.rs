@@ -10,6 +10,7 @@ use crate::{
         stage::{Stage, variants::access::TLS_SECRET},
     },
     traffic::{Answer, Endpoint},
+    trust,
 };
 use cucumber::{given, then, when};
 use std::{collections::BTreeSet, sync::Arc};
@@ -35,14 +36,17 @@ impl Stage {
 async fn a_certificate_lies_in(world: &mut World, certificate: String, key: String) -> Step {
     world.stage.only_namespaces_are_there().await?;
     let folder = world.stage.evidence().folder().to_owned();
+    let leaves = |file: &&String| trust::is_confined() && (file.starts_with('/') || file.contains(".."));
+    if let Some(file) = [&certificate, &key].into_iter().find(leaves) {
+        return Err(Failure::skipped(trust::outside_message(file.as_ref())));
+    }
     // The key is no evidence.
     world.data.passing.push(TempPath::try_from_path(folder.join(&key)).map_err(|error| Failure::broken(error.to_string()))?);
-    let make = format!(
-        "mkdir -p \"$(dirname {certificate})\" \"$(dirname {key})\"\n\
-         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis -keyout {key} -out {certificate}\n"
-    );
+    let make = "mkdir -p -- \"$(dirname -- \"$CERTIFICATE\")\" \"$(dirname -- \"$KEY\")\"\n\
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
+        .to_owned();
     let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text: make, edits: Vec::new() };
-    world.carry_out("making a certificate", &block, &folder, &[]).await
+    world.carry_out("making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
 }
 
 /// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the Secret `redis-tls`.
@@ -55,19 +59,20 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
     let (namespace, roles) = (world.stage.redis()?.workload.namespace, world.stage.roles()?);
     let services: BTreeSet<&str> = roles.servers().flat_map(|server| &server.services).map(|service| service.key.name.as_str()).collect();
     let hosts = services.iter().map(|service| format!("{service}.{namespace}.svc.cluster.local"));
-    let names: String = hosts.map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();
     let text = format!(
         "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
          openssl req -config openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis \
-         -addext 'subjectAltName=DNS:localhost{names}' -keyout tls.key -out tls.crt\n\
+         -addext \"subjectAltName=DNS:localhost$NAMES\" -keyout tls.key -out tls.crt\n\
          cp tls.crt ca.crt\n\
-         kubectl create secret generic {TLS_SECRET} -n {namespace} --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
+         kubectl create secret generic {TLS_SECRET} -n \"$NAMESPACE\" --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
     );
     let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text, edits: Vec::new() };
     let folder = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
     world.stage.derived.certificate = true;
     world.stage.note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
-    world.carry_out("generating a certificate", &block, folder.path(), &[]).await
+    let target = world.stage.target().await?;
+    let names: String = hosts.map(|host| target.host(&host)).map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();
+    world.carry_out("generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
 }
 
 /// The set without the lines that name an authority; `None` where there is none.

@@ -5,6 +5,7 @@ use crate::{
     steps::{Failure, Step, World, manifests::pods::lone_pod},
     target::ContainerRef,
     traffic::Endpoint,
+    trust,
     verdict::REFUTED,
     wait::{Look, Until},
 };
@@ -14,7 +15,8 @@ use serde_json::json;
 /// The flags with which `redis-cli` reaches a server from its own container.
 fn cli_flags(server: &Server) -> String {
     let (port, tls) = server.entrance();
-    let authority = tls.and(server.config.value("tls-ca-cert-file")).map(|path| format!(" --tls --cacert {path}"));
+    let authority = tls.and(server.config.value("tls-ca-cert-file")).and_then(|path| shlex::try_quote(path).ok());
+    let authority = authority.map(|path| format!(" --tls --cacert {path}"));
     format!("-p {port}{}", authority.unwrap_or_default())
 }
 
@@ -56,6 +58,9 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
 /// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
 async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
+    if trust::is_confined() && file.contains('/') {
+        return Err(Failure::skipped(trust::outside_message(file.as_ref())));
+    }
     let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
     let backup = backup.map_err(|error| Failure::violated(format!("the backup {file} cannot be read: {error}")))?;
     let (redis, object, target) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.target().await?);

@@ -6,7 +6,7 @@ use crate::{
         Failure, Step,
         stage::{Stage, exporters, obstacles::needed, servers::with_servers_asleep},
     },
-    target::{Applied, TargetError, WithoutProgram},
+    target::{Applied, Refusal, TargetError, WithoutProgram, apply_accepted},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -62,21 +62,21 @@ impl Stage {
         self.needs_real_configuration()?;
         let (target, mut all) = (self.target().await?, self.namespaces_in_no_file(objects).await?);
         all.extend_from_slice(objects);
-        let applied = loop {
-            match target.apply(&all).await {
-                Err(TargetError::Refused { key, place, reason }) if key != *required && all.iter().any(|object| object.key() == key) => {
-                    all.retain(|object| object.key() != key);
-                    self.case.subject.remark(format!("{key} ({place}) was left out, because the API server refuses it: {reason}"));
-                }
-                Err(TargetError::Refused { key, place, reason }) => {
-                    return Err(Failure::from(TargetError::Refused { key, place: place.clone(), reason }).standing_at([place]));
-                }
-                applied => break applied?,
+        let (applied, refusals) = apply_accepted(target.as_ref(), all.clone()).await?;
+        for Refusal { key, place, reason } in refusals {
+            if key == *required {
+                return Err(Failure::from(TargetError::Refused { key, place: place.clone(), reason }).standing_at([place]));
             }
-        };
-        self.remark_on(&applied, &all);
-        self.applied = Some(applied);
+            self.case.subject.remark(format!("{key} ({place}) was left out, because the API server refuses it: {reason}"));
+        }
+        self.was_applied(&applied, &all);
         Ok(())
+    }
+
+    /// Takes over what the engine applied.
+    pub(in crate::steps) fn was_applied(&mut self, applied: &Applied, all: &[Object]) {
+        self.remark_on(applied, all);
+        self.applied = Some(applied.clone());
     }
 
     /// Reports what the target accepted and does not run.

@@ -2,13 +2,14 @@
 
 use crate::{
     case::Variant,
-    manifest::{ManifestSet, Surroundings, complete, home, neighbourhood},
+    manifest::{Completed, ManifestSet, Surroundings, complete, home, neighbourhood},
     mutants::Change,
     steps::{
         Failure, Step,
         stage::{Stage, stand_ins::StandIns},
     },
     target::Capability,
+    trust,
 };
 use serde_json::json;
 use std::{
@@ -85,13 +86,19 @@ impl Stage {
     /// Takes only what Redis needs of the manifests, with stand-ins for what is in no file.
     pub(in crate::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
         let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let (set, target) = (self.mutate(set)?, self.target().await?);
-        let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
-        let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
-        let completed = complete(&set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
+        let set = self.mutate(set)?;
+        let completed = self.completed(&set).await?;
         left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));
         self.is_complete = true;
         self.record_set(Arc::new(completed.set))
+    }
+
+    /// The set with stand-ins that fit the cluster.
+    pub(in crate::steps) async fn completed(&mut self, set: &ManifestSet) -> Step<Completed> {
+        let target = self.target().await?;
+        let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
+        let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
+        Ok(complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks }))
     }
 
     fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
@@ -111,6 +118,9 @@ impl Stage {
         // The README above the manifests is about something else.
         let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
         let path = folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name));
+        if (name.starts_with('/') || name.contains("..")) && !trust::admits_path(&path) {
+            return Err(Failure::skipped(trust::outside_message(&path)));
+        }
         let text = tokio::fs::read_to_string(&path).await.map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
                 Failure::absent(format!("the manifests have no file {name}"))

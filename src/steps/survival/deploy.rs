@@ -1,12 +1,15 @@
 //! Applies what a Redis needs and hands the deployment to the engine.
 
 use crate::{
-    manifest::Roles,
+    manifest::{Object, Roles},
     steps::{
         Failure, Step, World,
         stage::obstacles::{no_program, replicas_place, without_redis},
     },
-    survival::run::{Plan, Run, peers, unmet_need},
+    survival::{
+        Event,
+        run::{Plan, Run, peers, unmet_need},
+    },
 };
 use std::rc::Rc;
 
@@ -15,7 +18,17 @@ const MAX_PODS: u64 = 30;
 
 impl World {
     pub(super) async fn deploy_needed(&mut self) -> Step {
-        let set = self.stage.take_needed().await?;
+        self.stage.take_needed().await?;
+        let Some(objects) = self.objects_to_apply().await? else { return Ok(()) };
+        if self.stage.case.injected().any(|event| event == Event::Upgrade) {
+            return self.deploy_old().await;
+        }
+        self.deploy(objects).await
+    }
+
+    /// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
+    pub(super) async fn objects_to_apply(&mut self) -> Step<Option<Vec<Object>>> {
+        let set = self.stage.set()?;
         let (written, _) = self.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
         let roles = self.stage.roles()?;
         if roles.redis.is_empty() {
@@ -38,7 +51,7 @@ impl World {
         }
         self.trial.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
         if self.trial.impossible.is_some() {
-            return Ok(());
+            return Ok(None);
         }
         let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
         let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
@@ -53,7 +66,13 @@ impl World {
             self.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
             object.json["spec"]["replicas"] = 1.into();
         }
+        Ok(Some(objects))
+    }
+
+    pub(super) async fn deploy(&mut self, objects: Vec<Object>) -> Step {
+        let redis = self.stage.redis()?;
         self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
+        self.trial.objects = objects;
         if let Some((without, place)) = self.stage.without_program(&redis)? {
             return Err(no_program(&without, &place));
         }
@@ -80,9 +99,10 @@ impl World {
         Ok(Rc::clone(self.trial.run.insert(run)))
     }
 
-    fn plan(&self) -> Step<Plan> {
+    pub(super) fn plan(&self) -> Step<Plan> {
         Ok(Plan {
             set: self.stage.set()?,
+            objects: self.trial.objects.clone(),
             roles: self.stage.roles()?,
             redis: self.stage.redis()?.role,
             // A runbook applies its objects itself.

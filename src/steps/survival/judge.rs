@@ -49,6 +49,9 @@ impl World {
         if run.observation.borrow().after.is_some() {
             self.explain_crashes(run).await?;
         }
+        if let Err(error) = Box::pin(run.roll_back()).await {
+            self.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
+        }
         let (observation, plan) = (run.observation.borrow(), &run.plan);
         self.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
         let checked = check(&observation);
@@ -90,6 +93,8 @@ impl World {
                 in_flight: checked.in_flight,
                 failovers: checked.failovers,
                 recovered: checked.recovered,
+                rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
+                restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
                 clients: Some(observation.route.clone()).filter(|route| !route.is_empty()),
                 stalled: observation.stall.clone(),
                 findings,

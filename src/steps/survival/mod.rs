@@ -2,8 +2,10 @@
 
 mod deploy;
 mod judge;
+mod upgrade;
 
 use crate::{
+    manifest::Object,
     steps::{Failure, Step, World, faults::Instance},
     survival::{self, Event, events::Destroys, run::Run},
     verdict::survival::Survival,
@@ -17,6 +19,8 @@ const NEEDS_WRITES: &str = "this step needs: Given clients have written to it";
 #[derive(Default)]
 pub(super) struct Trial {
     run: Option<Rc<Run>>,
+    /// What was applied last.
+    objects: Vec<Object>,
     /// Why the scenario's event cannot happen, if that is clear without deploying.
     impossible: Option<String>,
     result: Option<Survival>,
@@ -85,7 +89,11 @@ async fn it_happens(world: &mut World, event: String) -> Step {
         world.fault.ended = run.victims().first().map(|victim| Instance::of(&run.deployment.pod(victim).json, &victim.container));
     }
     let earlier = run.observation.borrow().faults.len();
+    if event == Event::Upgrade {
+        world.prepare_upgrade(&run).await?;
+    }
     run.inject(event).await?;
+    let run = world.follow(run);
     let observation = run.observation.borrow();
     for fault in &observation.faults[earlier..] {
         world.a_fault_began(&fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));

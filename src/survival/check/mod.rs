@@ -8,7 +8,8 @@ mod tests;
 use super::{
     Event,
     events::Needs,
-    observation::{Fault, Observation},
+    observation::{Fault, Observation, Shard, Upgrade},
+    persistence::Storage,
     result::{Checked, Failover, Fate, Severity, Symptom, SymptomKind},
     view::{Problem, ProblemKind, Topology, View},
 };
@@ -30,7 +31,11 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         symptoms: Vec::new(),
         undecided: None,
     };
-    checked.start(observation);
+    // The faults of the old manifests are not those of the upgrade.
+    if observation.event != Some(Event::Upgrade) {
+        checked.start(observation);
+    }
+    checked.surroundings(observation);
     if let (Some(event), Some(after), None) = (observation.event, &observation.after, &observation.skipped) {
         checked.elections(observation, event);
         checked.recovery(observation, &after.problems);
@@ -42,6 +47,9 @@ pub(crate) fn check(observation: &Observation) -> Checked {
     }
     if let Some(reason) = &observation.stuck_rollout {
         checked.report(SymptomKind::StuckRollout, false, format!("the rollout of {} does not finish: {reason}", observation.workload));
+    }
+    if let Some(upgrade) = &observation.upgrade {
+        checked.upgrade(upgrade);
     }
     checked.fate = checked.pods.values().copied().max().unwrap_or(Fate::NotTried);
     let errors = || checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
@@ -109,10 +117,6 @@ impl Checked {
                 self.report(SymptomKind::Unhealthy(Problem::of(ProblemKind::Crash, member, crash.text.clone())), true, crash.text.clone());
             }
         }
-        for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
-            let text = format!("container {container} of {workload} was not tested: the image {image} is not available");
-            self.symptoms.push(Symptom { kind: SymptomKind::LeftOut { part }, severity: Severity::Untested, text });
-        }
         if observation.formed_cluster {
             let severity = match &observation.failed_job {
                 None => Severity::Warning,
@@ -122,9 +126,34 @@ impl Checked {
             };
             self.symptoms.push(Symptom { kind: SymptomKind::ClusterNotFormed, severity, text: "no cluster node had slots".into() });
         }
+    }
+
+    /// Parts that did not run, and Services that lead to replicas.
+    fn surroundings(&mut self, observation: &Observation) {
+        for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
+            let text = format!("container {container} of {workload} was not tested: the image {image} is not available");
+            self.symptoms.push(Symptom { kind: SymptomKind::LeftOut { part }, severity: Severity::Untested, text });
+        }
         for (sample, service) in observation.services.iter().enumerate().filter(|(_, service)| service.read_only > 0) {
             let text = format!("{} of {} connections to Service {} get READONLY", service.read_only, service.connections, service.service);
             self.report(SymptomKind::ReadOnlyService { sample }, service.application.is_some(), text);
+        }
+    }
+
+    fn upgrade(&mut self, upgrade: &Upgrade) {
+        for (update, refused) in upgrade.refused.iter().enumerate() {
+            let text = format!("{} is refused: {}", refused.object, refused.reason);
+            self.report(SymptomKind::Refused { update }, !refused.depends_on_cluster, text);
+        }
+        if let Some(version) = &upgrade.one_program {
+            let text = format!("{version} stood in for both {} and {}", upgrade.images[0], upgrade.images[1]);
+            self.symptoms.push(Symptom { kind: SymptomKind::SameStandIn, severity: Severity::Untested, text });
+        }
+        if let Some(rollback) = upgrade.rollback.as_ref().filter(|_| self.lost == 0 && self.recovered == Some(true)) {
+            let lost = (rollback.lost > 0).then(|| format!("{} writes are lost", rollback.lost));
+            if let Some(text) = rollback.failure.clone().or(lost) {
+                self.report(SymptomKind::RollbackFails, false, text);
+            }
         }
     }
 
@@ -184,7 +213,7 @@ impl Checked {
                         || masters.flat_map(|(master, _)| before.replicas_of(master)).any(|(replica, _)| !was_hit(&replica.pod));
                     let replicated =
                         (observation.promises_failover() && had_copy).then(|| "a replica had the data and could take over".to_owned());
-                    let promise = shard.persistence.promise(event).or(replicated);
+                    let promise = shard.persistence.promise(event).or(replicated).or_else(|| observation.kept_on_node(shard));
                     let text =
                         promise.as_ref().map_or_else(|| read.summary.clone(), |promise| format!("{promise}, and yet: {}", read.summary));
                     self.report(SymptomKind::Lost { shard: index }, promise.is_some(), text);
@@ -208,6 +237,14 @@ impl Observation {
     /// Whether the manifests set out to replace a lost master.
     fn promises_failover(&self) -> bool {
         self.topology == Topology::Sentinel || self.topology == Topology::Cluster && self.before.view.replicas().next().is_some()
+    }
+
+    /// Why an upgrade should have kept data that is in a directory of the node; `None` if the pod moved.
+    fn kept_on_node(&self, shard: &Shard) -> Option<String> {
+        let node = |view: &View, pod: &str| view.members.iter().find(|member| member.pod == pod).map(|member| member.node.clone());
+        let stayed = node(&self.before.view, &shard.pod) == node(&self.after.as_ref()?.view, &shard.read_back.as_ref()?.pod);
+        let is_stored = shard.persistence.storage == Storage::HostPath && (shard.persistence.append_only || shard.persistence.snapshots);
+        (self.upgrade.is_some() && stayed && is_stored).then(|| "the data is in a directory of the same node".to_owned())
     }
 
     /// From a fault until the next one.

@@ -11,6 +11,7 @@ mod node_rebooted;
 mod pod_deleted;
 mod pod_force_deleted;
 mod rollout;
+mod upgrade;
 
 use super::run::Run;
 use futures::future::LocalBoxFuture;
@@ -51,6 +52,7 @@ registry! {
     Failover => failover::SPEC,
     MasterIsolated => master_isolated::SPEC,
     AllPodsDeleted => all_pods_deleted::SPEC,
+    Upgrade => upgrade::SPEC,
 }
 
 /// All that the rest of the program knows about an event.
@@ -75,6 +77,13 @@ pub(crate) enum Needs {
     Any,
     SeveralPods,
     Replicas,
+    OldManifests,
+}
+
+impl Needs {
+    pub(crate) fn has_several_pods(self) -> bool {
+        matches!(self, Self::SeveralPods | Self::Replicas)
+    }
 }
 
 /// What an event takes away. Each includes the ones before it.

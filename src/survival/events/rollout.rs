@@ -4,7 +4,6 @@ use super::{Destroys, Needs, Spec};
 use crate::{
     fault::{self, Deletion},
     survival::{Result, run::Run, view::Member},
-    wait::Poll,
 };
 
 pub(super) const SPEC: Spec = Spec {
@@ -37,31 +36,11 @@ async fn inject(run: &Run) -> Result {
         }
         return Ok(());
     }
-    let mut progress = run.progress();
-    run.watch(async |view| {
-        progress.record(view);
-        let (left, new): (Vec<&Member>, Vec<_>) =
-            view.members.iter().filter(|member| is_own(member)).partition(|member| old.iter().any(|old| old.uid == member.uid));
-        if left.is_empty() {
-            return Ok(Poll::Ready(()));
-        }
-        let all_serve = left.iter().filter(|member| !member.terminating).count() == old.len();
-        let warnings = if all_serve && new.iter().any(|member| !member.answers()) { run.warnings().await? } else { Vec::new() };
-        let until = progress.advanced_ms + run.timeouts.start();
-        let is_moving = left.iter().any(|member| member.terminating);
-        let stuck =
-            new.iter().find(|member| !is_moving && !member.answers() && progress.member_deadline(member, &run.timeouts) < view.at_ms);
-        let reason = match (warnings.into_iter().find(|warning| warning.message.contains("Multi-Attach")), stuck) {
-            (Some(warning), _) => warning.message,
-            (None, Some(member)) => member.to_string(),
-            (None, None) if view.at_ms > until => format!("{} is not replaced: {view}", left[0].pod),
-            (None, None) => return Ok(run.awaiting(format!("the rollout to replace {} more pods", left.len()), until)),
-        };
-        if all_serve {
+    if let Some(stuck) = run.await_rollout(&old, is_own).await? {
+        if stuck.all_serve {
             run.skip("the rollout does not finish, and the old pods keep serving".into());
         }
-        run.observation.borrow_mut().stuck_rollout = Some(reason);
-        Ok(Poll::Ready(()))
-    })
-    .await
+        run.observation.borrow_mut().stuck_rollout = Some(stuck.reason);
+    }
+    Ok(())
 }

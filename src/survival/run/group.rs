@@ -7,7 +7,6 @@ use crate::{
         Error, Event, Result,
         deadline::Timeouts,
         deployment::Server,
-        events::Needs,
         login::Access,
         view::{Member, Topology, View},
     },
@@ -37,7 +36,7 @@ pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r r
 /// Why the event cannot happen to this Redis, if the manifests alone show that.
 pub(crate) fn unmet_need(roles: &Roles, redis: &roles::Redis, event: Event) -> Option<String> {
     let is_single = redis.server.replicas.is_some_and(|pods| pods <= 1) && peers(roles, redis).len() == 1;
-    (is_single && event.spec().needs != Needs::Any).then(|| format!("{} is a single Redis", redis.server.id.workload))
+    (is_single && event.spec().needs.has_several_pods()).then(|| format!("{} is a single Redis", redis.server.id.workload))
 }
 
 /// The hosts in its `replicaof` and `sentinel monitor` lines.

@@ -58,6 +58,10 @@ pub(super) struct Logs {
 }
 
 impl Logs {
+    pub(super) fn take(&self) -> Self {
+        Self { followed: self.followed.take().into(), readers: self.readers.take().into() }
+    }
+
     /// Starts to follow each running member that is new.
     pub(super) async fn follow(&self, deployment: &Deployment, view: &View, before_event: bool) {
         for member in view.members.iter().filter(|member| member.answers()) {

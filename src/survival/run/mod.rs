@@ -1,13 +1,16 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover, read back.
 
+mod apply;
 mod clients;
 mod cluster;
 mod faults;
 mod group;
 mod logs;
+mod rollout;
 mod route;
 mod shards;
 mod stall;
+mod upgrade;
 
 use self::{logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
 use super::{
@@ -23,7 +26,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    manifest::{ManifestSet, Roles, roles},
+    manifest::{ManifestSet, Object, Roles, roles},
     redact::Redactor,
     target::{Applied, Target},
     traffic::{Client, Comparison, Ledger},
@@ -37,8 +40,11 @@ use std::{
 };
 
 /// Applied manifests, and the Redis of them that is tested.
+#[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) set: Arc<ManifestSet>,
+    /// What is sent to the API server.
+    pub(crate) objects: Vec<Object>,
     pub(crate) roles: Arc<Roles>,
     pub(crate) redis: roles::Redis,
     pub(crate) applied: Applied,
@@ -53,6 +59,10 @@ pub(crate) struct Run {
     pub(crate) plan: Plan,
     pub(crate) deployment: Deployment,
     pub(crate) observation: RefCell<Observation>,
+    /// The manifests that `upgrade` applies; afterwards those that it rolls back to.
+    pub(crate) next: RefCell<Option<Plan>>,
+    /// The run that goes on after an upgrade.
+    pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
     /// The time that `Deployment::now_ms` counts from.
     began: SystemTime,
@@ -67,13 +77,14 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Waits until the deployment is healthy or cannot become so, and finds its topology.
-    pub(crate) async fn start(plan: Plan, target: Arc<dyn Target>, client: Arc<Client>) -> Result<Self> {
-        let mut run = Self {
-            deployment: Deployment::new(target, client, group::servers(&plan)),
+    fn new(plan: Plan, deployment: Deployment) -> Self {
+        Self {
+            deployment,
             observation: RefCell::new(Observation { workload: plan.redis.server.id.workload.to_string(), ..Observation::default() }),
             timeouts: group::timeouts(&plan),
             plan,
+            next: RefCell::default(),
+            successor: RefCell::default(),
             began: SystemTime::now(),
             expected: Expected::default(),
             shards: RefCell::default(),
@@ -82,7 +93,13 @@ impl Run {
             writers: Cell::default(),
             logs: Logs::default(),
             heartbeat: Heartbeat::start(),
-        };
+        }
+    }
+
+    /// Waits until the deployment is healthy or cannot become so, and finds its topology.
+    pub(crate) async fn start(plan: Plan, target: Arc<dyn Target>, client: Arc<Client>) -> Result<Self> {
+        let deployment = Deployment::new(target, client, group::servers(&plan));
+        let mut run = Self::new(plan, deployment);
         let mut progress = Progress::at_start(&run.timeouts);
         run.expect_pods().await?;
         let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
@@ -122,7 +139,7 @@ impl Run {
         let Observation { topology, before, workload, .. } = &*self.observation.borrow();
         let pod = before.view.members.first().map(|member| &member.uid);
         match (event.spec().needs, before.problems.first()) {
-            (Needs::Any, _) => None,
+            (Needs::Any | Needs::OldManifests, _) => None,
             _ if peers(&self.plan.roles, &self.plan.redis)
                 .iter()
                 .any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) =>
@@ -151,9 +168,7 @@ impl Run {
     pub(crate) async fn finish(&self) -> Result<(Ledger, Comparison)> {
         let mut written = Default::default();
         if self.has_faults() && self.observation.borrow().skipped.is_none() {
-            // A member notices a missing peer only after its timeout.
-            let detection = self.timeouts.detection;
-            self.recover(if detection == 0 { 0 } else { detection + 1000 }).await?;
+            self.recover(self.steady_ms()).await?;
             written = self.read_back().await?;
         }
         let view = self.view();
@@ -192,30 +207,42 @@ impl Run {
 
     /// Waits until the deployment is as healthy as before the event and its roles have not changed for `steady_ms`. Returns whether it is.
     pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
-        if self.observation.borrow().after.as_ref().is_some_and(|after| !after.problems.is_empty()) {
-            return Ok(false);
-        }
-        let known = self.observation.borrow().before.problems.clone();
-        let is_new = |problem: &Problem| {
-            !known.iter().any(|old| {
-                // Between two crashes a container is merely not ready.
-                let is_alike = old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
-                let was_up = || {
-                    self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container)
-                        && known.iter().all(|old| !old.kind.is_of_a_pod() || old.pod != problem.pod)
-                };
-                is_alike
-                    && (&old.workload, &old.container) == (&problem.workload, &problem.container)
-                    && !(problem.kind.is_of_a_pod() && was_up())
-            })
+        let (settled, is_upgraded) = {
+            let observation = self.observation.borrow();
+            (observation.after.as_ref().map(|after| after.problems.is_empty()), observation.event == Some(Event::Upgrade))
         };
-        let after = self.settle(&mut self.progress(), if known.is_empty() { steady_ms } else { 0 }, is_new).await?;
+        // An upgrade has waited for its own recovery.
+        if let Some(recovered) = settled.filter(|recovered| !recovered || is_upgraded) {
+            return Ok(recovered);
+        }
+        let after = self.settle(&mut self.progress(), steady_ms.min(self.steady_ms()), |problem| self.is_new(problem)).await?;
         let recovered = after.problems.is_empty();
         if recovered {
             self.sample_services(&after.view).await?;
         }
         self.observation.borrow_mut().after = Some(after);
         Ok(recovered)
+    }
+
+    /// How long the roles must stay the same. A member notices a missing peer only after its timeout.
+    fn steady_ms(&self) -> u64 {
+        if self.can_fail_over() { self.timeouts.detection + 1000 } else { 0 }
+    }
+
+    /// Whether the deployment did not have this problem before the event.
+    fn is_new(&self, problem: &Problem) -> bool {
+        let known = &self.observation.borrow().before.problems;
+        let was_up = || {
+            self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container)
+                && known.iter().all(|old| !old.kind.is_of_a_pod() || old.pod != problem.pod)
+        };
+        !known.iter().any(|old| {
+            // Between two crashes a container is merely not ready.
+            let is_alike = old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
+            is_alike
+                && (&old.workload, &old.container) == (&problem.workload, &problem.container)
+                && !(problem.kind.is_of_a_pod() && was_up())
+        })
     }
 
     /// Starts to track the progress after a fault.

@@ -9,7 +9,7 @@ use crate::{
         replies,
         view::{Member, View},
     },
-    traffic::{Comparison, Kind, Ledger, Limits, Place, Workload, slot_of},
+    traffic::{Answer, Comparison, Kind, Ledger, Limits, Place, Workload, slot_of},
     wait::Poll,
 };
 use std::collections::BTreeMap;
@@ -18,6 +18,16 @@ use std::collections::BTreeMap;
 const WRITES: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
 const TIMING: [&str; 5] = ["appendfsync", "cluster-node-timeout", "min-replicas-max-lag", "min-replicas-to-write", "repl-timeout"];
+
+/// For each type that the workload does not write, a command that writes a key and one that reads it. The key is the second word.
+const OTHER_TYPES: [(&str, &str); 6] = [
+    ("HSET hash field value", "HGET hash field"),
+    ("RPUSH list one two", "LRANGE list 0 -1"),
+    ("SADD set member", "SMEMBERS set"),
+    ("ZADD sorted-set 1.5 member", "ZSCORE sorted-set member"),
+    ("PFADD hyperloglog one two", "PFCOUNT hyperloglog"),
+    ("SETEX expiring 86400 value", "GET expiring"),
+];
 
 pub(super) struct LiveShard {
     /// Its master when one was last seen.
@@ -29,6 +39,8 @@ pub(super) struct LiveShard {
     /// The start of all its keys.
     pub(super) prefix: String,
     before: Ledger,
+    /// Commands of [`OTHER_TYPES`] that read, each with its answer.
+    samples: Vec<(&'static str, Answer)>,
     pub(super) writer: Writer,
 }
 
@@ -49,8 +61,8 @@ impl Run {
             let detection = if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
             (self.timeouts.detection, self.timeouts.replication) = (detection, number("repl-timeout", 60) * 1000);
             let monitor = view.monitors().find(|(_, monitor)| monitor.names(master)).map(|(_, monitor)| monitor.name.clone());
-            let (before, writer) = Default::default();
-            self.shards.get_mut().push(LiveShard { master: master.clone(), monitor, slot, prefix, before, writer });
+            let (before, samples, writer) = Default::default();
+            self.shards.get_mut().push(LiveShard { master: master.clone(), monitor, slot, prefix, before, samples, writer });
             self.observation.get_mut().shards.push(shard);
         }
         Ok(())
@@ -82,8 +94,10 @@ impl Run {
         let setting = |name: &str| config.get(name).cloned().or_else(|| self.declared(master, name)).unwrap_or_default();
         let persistence = Persistence::of(&self.deployment.pod(master).typed.spec.clone().unwrap_or_default(), &master.container, setting);
         let info = client.command(&endpoint, &["INFO", "server"]).await?.text();
-        let config_file = info.and_then(|info| replies::field(&info, "config_file").map(Into::into));
-        Ok(Shard { pod: master.pod.clone(), persistence, config, config_file, ..Shard::default() })
+        let field = |name| replies::field(info.as_ref()?, name).map(str::to_owned);
+        let version = field("valkey_version").map(|version| format!("Valkey {version}"));
+        let version = version.or_else(|| field("redis_version").map(|version| format!("Redis {version}")));
+        Ok(Shard { pod: master.pod.clone(), persistence, config, config_file: field("config_file"), version, ..Shard::default() })
     }
 
     /// The files in a shard's data directory; `None` if the container has no shell.
@@ -115,7 +129,8 @@ impl Run {
                 masters().find(|member| member.pod == shard.master.pod)
             } else {
                 // The pods of a Deployment are replaced under new names.
-                masters().find(|member| member.workload == shard.master.workload && !taken.contains(&member.pod))
+                let is_renamed = view.members.iter().all(|member| member.workload != shard.master.workload);
+                masters().find(|member| (is_renamed || member.workload == shard.master.workload) && !taken.contains(&member.pod))
             }?;
             taken.push(master.pod.clone());
             shard.master = master.clone();
@@ -163,6 +178,45 @@ impl Run {
         Ok(all)
     }
 
+    /// Writes one key of each of the other usual types to each master, as far as its ACL allows.
+    pub(in crate::survival) async fn write_other_types(&self) -> Result {
+        for (index, master) in self.masters(&self.view()).into_iter().enumerate().filter_map(|(index, master)| Some((index, master?))) {
+            for (write, read) in OTHER_TYPES {
+                let answers = [self.on_key(index, &master, write).await?, self.on_key(index, &master, read).await?];
+                if let [Answer::Value(_), value @ Answer::Value(_)] = answers {
+                    self.shards.borrow_mut()[index].samples.push((read, value));
+                    self.observation.borrow_mut().shards[index].acknowledged += 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a command of [`OTHER_TYPES`] for a key of this shard.
+    async fn on_key(&self, index: usize, master: &Member, command: &str) -> Result<Answer> {
+        let mut words: Vec<&str> = command.split(' ').collect();
+        let key = format!("{}{}", self.shards.borrow()[index].prefix, words[1]);
+        words[1] = &key;
+        Ok(self.deployment.client.command(&self.deployment.endpoint(master)?, &words).await?.answer)
+    }
+
+    /// What this master has left of the writes made to a shard before the event.
+    pub(super) async fn read_earlier(&self, index: usize, master: &Member) -> Result<(ReadBack, Comparison)> {
+        let (ledger, samples) = (self.shards.borrow()[index].before.clone(), self.shards.borrow()[index].samples.clone());
+        let comparison = self.deployment.client.compare(&ledger, &self.deployment.endpoint(master)?).await?;
+        let mut read = ReadBack { pod: master.pod.clone(), lost: comparison.lost + comparison.changed, summary: comparison.to_string() };
+        let mut missing = Vec::new();
+        for (command, expected) in samples {
+            if self.on_key(index, master, command).await? != expected {
+                missing.extend(command.split(' ').nth(1));
+            }
+        }
+        if !missing.is_empty() {
+            (read.lost, read.summary) = (read.lost + missing.len(), format!("{}; also lost: {}", read.summary, missing.join(", ")));
+        }
+        Ok((read, comparison))
+    }
+
     /// Compares a scenario's ledger with the masters. Writes that this run did not make count for the first shard.
     pub(crate) async fn compare(&self, ledger: &Ledger) -> Result<Comparison> {
         let mut parts = vec![Ledger::default(); self.shards.borrow().len()];
@@ -183,13 +237,12 @@ impl Run {
         let (client, mut all, mut lost) = (&self.deployment.client, Ledger::default(), Comparison::default());
         let ledgers = self.stop_clients().await?;
         for (index, (master, during)) in self.masters(&self.view()).into_iter().zip(ledgers).enumerate() {
-            let before = self.shards.borrow()[index].before.clone();
             let is_readable =
                 |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
             let mut missed = Vec::new();
             if let Some(master) = master.filter(is_readable) {
                 let endpoint = self.deployment.endpoint(&master)?;
-                let earlier = client.compare(&before, &endpoint).await?;
+                let (read, earlier) = self.read_earlier(index, &master).await?;
                 if during.acknowledged() > 0 {
                     let in_flight = client.compare(&during, &endpoint).await?;
                     lost.add(&in_flight);
@@ -198,7 +251,7 @@ impl Run {
                 lost.add(&earlier);
                 let files = self.files(index, &master).await;
                 let shard = &mut self.observation.borrow_mut().shards[index];
-                shard.read_back = Some(ReadBack { pod: master.pod, lost: earlier.lost + earlier.changed, summary: earlier.to_string() });
+                shard.read_back = Some(read);
                 shard.files_after = files;
             }
             self.observation.borrow_mut().shards[index].writes = self.summarise(&during, &missed.into_iter().collect());

@@ -9,6 +9,7 @@ const BEAT: Duration = Duration::from_millis(250);
 const STALL: Duration = Duration::from_secs(2);
 
 /// The longest pause of a task that runs until this is dropped.
+#[derive(Clone)]
 pub(super) struct Heartbeat(watch::Receiver<Duration>);
 
 impl Heartbeat {

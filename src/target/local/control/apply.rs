@@ -17,6 +17,9 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::{Arc, PoisonError};
 
+/// The most pods of one workload. Each is a process of this machine.
+const MAX_PODS: u64 = 200;
+
 /// Applies all objects or, where one of them cannot be carried out here, none.
 pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, TargetError> {
     let mut applied = Applied::default();
@@ -81,6 +84,10 @@ fn workload(cluster: &Cluster, object: &Object, applied: &mut Applied) -> Result
     let programs = &cluster.options.programs;
     let runs = |container: &Value| programs.image(text(container, "/image")).is_ok();
     fields::refuse(object, &runs)?;
+    if let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) {
+        let reason = format!("{} asks for {pods} pods and the limit is {MAX_PODS}", object.key());
+        return Err(fields::unsupported("replicas", &reason, &object.place_of("/spec/replicas")));
+    }
     for container in ["/containers", "/initContainers"].into_iter().flat_map(|field| list(spec, field)) {
         let image = text(container, "/image");
         match programs.image(image) {
@@ -89,6 +96,8 @@ fn workload(cluster: &Cluster, object: &Object, applied: &mut Applied) -> Result
                 if let Some(unpacked) = &found.unpacked {
                     applied.remarks.push(format!("{image} is {}", unpacked.origin()));
                     applied.pulled.insert(image.to_owned());
+                } else {
+                    applied.stand_ins.insert(image.to_owned());
                 }
                 applied.fixtures.extend(found.fixture.map(|program| Fixture { owner: object.key(), program: program.to_owned() }));
             }

@@ -1,0 +1,12 @@
+Feature: A change over existing data
+  For any manifests and an older version of them, named with --from. The old ones run and get data; then the new ones are applied.
+
+  @GEN-9
+  Rule: Data that the old manifests keep outlives the change to the new ones
+
+    @upgrade
+    Scenario: upgrade
+      Given Redis runs with only what it needs
+      And clients have written to it
+      When "upgrade" happens to it
+      Then what was acknowledged is kept as far as the manifests promise

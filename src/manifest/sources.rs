@@ -1,0 +1,61 @@
+//! Finds the files that a manifest set is made from, without rendering it.
+
+use super::{
+    compose,
+    concern::{is_compose, is_redis_service},
+    files,
+    json::{every_text, map},
+    kustomization::Kustomization,
+    load::plan,
+    yaml,
+};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The files and folders that loading this path reads. What cannot be read is left out: loading reports it.
+pub(crate) fn sources(path: &Path) -> BTreeSet<PathBuf> {
+    let plan = plan(path).unwrap_or_default();
+    let mut all: BTreeSet<PathBuf> = plan.files.into_iter().collect();
+    for kustomization in plan.kustomization.and_then(|folder| Kustomization::read_all(&folder).ok()).unwrap_or_default() {
+        all.insert(kustomization.object.place.file.to_path_buf());
+        all.extend(kustomization.references().into_iter().filter(|path| path.is_file()));
+    }
+    for chart in plan.charts {
+        let entries = fs::read_dir(chart).into_iter().flatten().flatten().map(|entry| entry.path());
+        // Helm reads no other file of values unless it is told to.
+        let is_read = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
+            Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
+            name => !files::is_manifest_name(path) && !name.is_some_and(|name| path.is_dir() && has_only_values(path, name)),
+        };
+        all.extend(entries.filter(is_read));
+    }
+    all.extend(compose::override_of(path));
+    for file in compose::files_of(path).into_iter().chain(compose::override_of(path)) {
+        let Some(model) = files::read_text(&file).ok().filter(|text| is_compose(text)).and_then(|text| yaml::embedded(&text)) else {
+            continue;
+        };
+        let mut texts = vec![".env"];
+        let services =
+            map(&model, "/services").iter().filter(|(name, service)| is_redis_service(name, service) || !service["extends"].is_null());
+        let parts = services.flat_map(|(_, service)| ["volumes", "extends"].map(|field| &service[field]));
+        let parts = parts.chain(map(&model, "/services").values().map(|service| &service["env_file"]));
+        parts.chain(["configs", "secrets", "include"].map(|field| &model[field])).for_each(|part| every_text(part, &mut texts));
+        for named in texts.iter().filter_map(|text| text.split(':').next()).filter(|text| !text.starts_with('/') && !text.is_empty()) {
+            let named = file.with_file_name(named);
+            all.extend(
+                fs::read_dir(&named).into_iter().flatten().flatten().map(|entry| entry.path()).chain([named]).filter(|path| path.is_file()),
+            );
+        }
+        all.insert(file);
+    }
+    all.iter().map(|path| files::normal(path)).collect()
+}
+
+/// Whether a folder of a chart holds values for environments or tests, and nothing that its templates read.
+fn has_only_values(folder: &Path, name: &str) -> bool {
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    !["templates", "charts", "crds", "files"].contains(&name) && entries.all(|path| path.is_dir() || files::is_manifest_name(&path))
+}

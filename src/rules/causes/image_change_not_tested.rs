@@ -1,0 +1,19 @@
+//! One program stood in for the old and the new image.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::result::SymptomKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "image-change-not-tested",
+    explanation: "The image changed, and the same program of this machine ran for both. Nothing shows that the new one reads the old files.",
+    fix: "Run with access to the registry, or name a program for each image under `images:` in the config file.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    (context.symptom.kind == SymptomKind::SameStandIn)
+        .then(|| context.explain(format!("the new image was not tested: {}", context.symptom.text)).at(context.field("image")))
+}

@@ -1,0 +1,131 @@
+//! Applies other manifests over a running deployment, and makes its pods take them up.
+
+use super::{Plan, Run, peers};
+use crate::{
+    fault,
+    manifest::{Object, ObjectKey, Workload, json, pointer},
+    survival::{Result, observation::Refused},
+    target::{Refusal, apply_accepted},
+};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The fields of a StatefulSet that are immutable. The API server's message does not say which one changed.
+const IMMUTABLE: [&str; 4] = ["/spec/volumeClaimTemplates", "/spec/serviceName", "/spec/selector", "/spec/podManagementPolicy"];
+
+/// What applying did.
+#[derive(Default)]
+pub(super) struct Update {
+    pub(super) refused: Vec<Refused>,
+    /// The Redis and Sentinel workloads whose pods are to be replaced.
+    pub(super) replaced: BTreeSet<String>,
+    /// Those of them that the run restarted, because their pod template is the same.
+    pub(super) restarted: Vec<String>,
+}
+
+/// Whether deployment tools run this Job again at an upgrade; `None` if they update it like any object.
+fn runs_again(object: &Object) -> Option<bool> {
+    let hook = json::map(&object.json, "/metadata/annotations").iter().find(|(key, _)| key.ends_with("/hook"));
+    let hook = hook.and_then(|(_, events)| events.as_str()).map(|events| events.contains("upgrade") || events.contains("Sync"));
+    hook.or(object.at("/spec/ttlSecondsAfterFinished").map(|_| false)).filter(|_| object.kind() == "Job")
+}
+
+impl Run {
+    /// Applies the plan's objects, deletes the workloads that it no longer has, and restarts those that would miss the change.
+    pub(super) async fn apply(&self, plan: &mut Plan) -> Result<Update> {
+        let (target, own) = (self.target(), plan.redis.server.id.workload.clone());
+        let workloads: BTreeSet<ObjectKey> = peers(&plan.roles, &plan.redis).iter().map(|(peer, _)| peer.id.workload.clone()).collect();
+        let before = self.templates(&workloads).await?;
+        let is_done = |object: &Object| runs_again(object) == Some(false) && self.plan.set.get(&object.key()).is_some();
+        let objects: Vec<Object> = plan.objects.iter().filter(|object| !is_done(object)).cloned().collect();
+        for hook in objects.iter().filter(|object| runs_again(object).is_some()) {
+            if target.get(&hook.key()).await?.is_some() {
+                target.delete(&hook.key(), None).await?;
+            }
+        }
+        // `kubectl apply` drops the defaults of a rolling update; server-side apply would refuse the new strategy.
+        for object in objects.iter().filter(|object| object.at("/spec/strategy") == Some(&serde_json::json!({"type": "Recreate"}))) {
+            if target.get(&object.key()).await?.is_some_and(|live| live["spec"]["strategy"]["type"] != "Recreate") {
+                target
+                    .patch(&object.key(), &serde_json::json!({"spec": {"strategy": {"type": "Recreate", "rollingUpdate": null}}}))
+                    .await?;
+            }
+        }
+        let (applied, refusals) = apply_accepted(target, objects).await?;
+        plan.applied = applied;
+        let mut update =
+            Update { refused: refusals.into_iter().filter_map(|refusal| self.explain(refusal, plan)).collect(), ..Update::default() };
+        if update.refused.iter().any(|refused| refused.object == own.to_string()) {
+            return Ok(update);
+        }
+        for gone in self.plan.objects.iter().filter(|old| Workload::of(old).is_some() && plan.set.get(&old.key()).is_none()) {
+            if target.get(&gone.key()).await?.is_some() {
+                target.delete(&gone.key(), None).await?;
+            }
+        }
+        let differences = self.plan.set.differences(&plan.set);
+        let configuration = differences.iter().filter(|field| ["ConfigMap", "Secret"].contains(&field.key.kind.as_str()));
+        let changed: BTreeSet<&str> = configuration.map(|field| field.key.name.as_str()).collect();
+        for (workload, template) in self.templates(&workloads).await? {
+            if before.get(&workload) == Some(&template) {
+                let mut names = Vec::new();
+                json::every_text(&template["spec"], &mut names);
+                if workload != own && !names.iter().any(|name| changed.contains(name)) {
+                    continue;
+                }
+                self.restart(&workload, plan).await?;
+                update.restarted.push(workload.to_string());
+            }
+            update.replaced.insert(workload.to_string());
+        }
+        Ok(update)
+    }
+
+    async fn restart(&self, workload: &ObjectKey, plan: &Plan) -> Result {
+        let Some(pod) = plan.set.get(workload).filter(|_| workload.kind == "Pod") else {
+            return Ok(fault::restart_workload(self.target(), workload).await.map(drop)?);
+        };
+        if let Some(live) = self.target().get(workload).await? {
+            self.during(fault::delete_pod(self.target(), &live, fault::Deletion::InOrder)).await?;
+        }
+        Ok(self.target().apply(std::slice::from_ref(pod)).await.map(drop)?)
+    }
+
+    /// The pod templates of those workloads that exist. A bare Pod has none.
+    async fn templates(&self, workloads: &BTreeSet<ObjectKey>) -> Result<BTreeMap<ObjectKey, Value>> {
+        let mut templates = BTreeMap::new();
+        for workload in workloads {
+            if let Some(mut live) = self.target().get(workload).await? {
+                templates.insert(workload.clone(), live["spec"]["template"].take());
+            }
+        }
+        Ok(templates)
+    }
+
+    /// The refusal with the field that changed; `None` if the change is not its cause.
+    fn explain(&self, Refusal { key, place, reason }: Refusal, plan: &Plan) -> Option<Refused> {
+        let new = plan.set.get(&key).filter(|new| self.plan.set.get(&key).is_none_or(|old| old.json != new.json))?;
+        // A stand-in has no lines of its own.
+        new.places.first_key_value()?;
+        let is_forbidden = |field: &str| match key.kind.as_str() {
+            "StatefulSet" => {
+                reason.contains("updates to statefulset spec") && IMMUTABLE.iter().any(|immutable| field.starts_with(immutable))
+            }
+            _ => {
+                field.starts_with("/spec")
+                    && ["immutable", "resize", "may not change", "less than"].iter().any(|word| reason.contains(word))
+            }
+        };
+        let mut fields = self.plan.set.differences(&plan.set).into_iter().filter(|field| field.key == key).map(|field| field.pointer);
+        let field = fields.find(|field| is_forbidden(field) && (key.kind != "Deployment" || field.starts_with("/spec/selector")));
+        let class = new.str_at("/spec/storageClassName");
+        let has_class = plan.set.of_kind("StorageClass").any(|known| Some(known.name()) == class && !known.places.is_empty());
+        Some(Refused {
+            object: key.to_string(),
+            place: field.as_ref().map_or(place, |field| new.place_of(field)),
+            field: field.map(|field| pointer::dotted(&new.json, &field)),
+            depends_on_cluster: reason.contains("must support resize") && !has_class,
+            reason,
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! How the results of two versions compare.
+
+use super::{
+    super::{
+        ScenarioResult,
+        survival::{Event, Fate, Survival},
+    },
+    *,
+};
+use rstest::rstest;
+
+fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
+    let survival = |(event, fate): &(Event, Fate)| Survival { redis: redis.into(), ..Survival::sample(*event, *fate, None) };
+    let scenarios = all
+        .iter()
+        .map(|one| ScenarioResult { survival: Some(Box::new(survival(one))), ..ScenarioResult::sample("GEN-1", Outcome::Passed) });
+    Verdict { scenarios: scenarios.collect(), ..Verdict::default() }
+}
+
+fn promise(outcome: Outcome) -> Verdict {
+    Verdict { scenarios: vec![ScenarioResult::sample("A-1", outcome)], ..Verdict::default() }
+}
+
+fn failed() -> Outcome {
+    Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() }
+}
+
+fn compared(before: &Verdict, after: &Verdict) -> Changes {
+    let mut changes = Changes::default();
+    changes.add("k8s", before, after);
+    changes
+}
+
+#[rstest]
+#[case::same(Fate::Keeps, Fate::Keeps, Turn::Same, Exit::Conformant)]
+#[case::lost(Fate::Keeps, Fate::Loses, Turn::Worse, Exit::Violated)]
+#[case::waits(Fate::Keeps, Fate::Waits, Turn::Worse, Exit::Violated)]
+#[case::dead(Fate::Loses, Fate::NeverStarts, Turn::Worse, Exit::Violated)]
+#[case::mended(Fate::Loses, Fate::Keeps, Turn::Better, Exit::Conformant)]
+#[case::as_bad(Fate::Loses, Fate::Loses, Turn::AsBad, Exit::Conformant)]
+#[case::no_longer_known(Fate::Keeps, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
+#[case::never_known(Fate::NotTried, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
+#[case::bad_but_not_known_before(Fate::NotTried, Fate::Loses, Turn::Unknown, Exit::Undecided)]
+#[case::good_but_not_known_before(Fate::NotTried, Fate::Keeps, Turn::Better, Exit::Conformant)]
+fn a_fate_turns(#[case] before: Fate, #[case] after: Fate, #[case] turn: Turn, #[case] exit: Exit) {
+    let of = |fate| fates("Deployment shop/redis", &[(Event::PodDeleted, fate)]);
+    let changes = compared(&of(before), &of(after));
+    assert_eq!((changes.changes[0].turn, changes.exit(false).exit), (turn, exit));
+}
+
+#[rstest]
+#[case::violated(Outcome::Passed, failed(), Exit::Violated)]
+#[case::violated_before(failed(), failed(), Exit::Conformant)]
+#[case::mended(failed(), Outcome::Passed, Exit::Conformant)]
+#[case::left_out(Outcome::Passed, Outcome::Skipped { reason: "left out".into() }, Exit::Undecided)]
+fn a_promise_turns(#[case] before: Outcome, #[case] after: Outcome, #[case] exit: Exit) {
+    assert_eq!(compared(&promise(before), &promise(after)).exit(false).exit, exit);
+}
+
+#[test]
+fn what_was_bad_before_passes_unless_strict() {
+    let bad = fates("Deployment shop/redis", &[(Event::PodDeleted, Fate::Loses)]);
+    assert_eq!(compared(&bad, &bad).exit(true).exit, Exit::Violated);
+    assert_eq!(compared(&Verdict::default(), &bad).exit(false).exit, Exit::Conformant);
+    assert_eq!(compared(&Verdict::default(), &bad).exit(true).exit, Exit::Violated);
+}
+
+#[test]
+fn a_redis_that_is_gone_is_not_decided_and_a_renamed_one_is_the_same() {
+    let keeps = |name| fates(name, &[(Event::PodDeleted, Fate::Keeps)]);
+    assert_eq!(compared(&keeps("Deployment shop/a"), &Verdict::default()).exit(false).exit, Exit::Undecided);
+    let renamed = compared(&keeps("Deployment shop/a"), &keeps("Deployment shop/b"));
+    assert_eq!(renamed.changes.iter().map(|change| change.turn).collect::<Vec<_>>(), [Turn::Same]);
+}
+
+#[test]
+fn a_new_error_is_worse_and_so_is_a_failover_that_is_gone() {
+    let kept = |event| Survival::sample(event, Fate::Keeps, None);
+    let single = Verdict::of_events([kept(Event::PodDeleted)]);
+    let with = |failover| Verdict::of_events([kept(Event::PodDeleted), failover]);
+    let (healthy, slow) = (with(kept(Event::Failover)), with(Survival { down_ms: Some(90_000), ..kept(Event::Failover) }));
+    let split = with(kept(Event::Failover).with("split", Severity::Error, "Two masters."));
+    let crashed = with(Survival::sample(Event::Failover, Fate::NotTried, None).with("crash", Severity::Error, "It crashes."));
+    for (before, after) in [(&single, &healthy), (&split, &single), (&healthy, &slow), (&split, &split), (&crashed, &crashed)] {
+        assert_eq!(compared(before, after).exit(false).exit, Exit::Conformant, "{:?}", compared(before, after));
+    }
+    for (before, after) in [(&single, &split), (&healthy, &split), (&healthy, &crashed), (&healthy, &single)] {
+        assert_eq!(compared(before, after).exit(false).exit, Exit::Violated, "{:?}", compared(before, after));
+    }
+    assert_eq!(compared(&split, &split).exit(true).exit, Exit::Violated);
+}
+
+#[test]
+fn an_isolated_master_that_starts_to_lose_writes_is_worse() {
+    let kept = Survival::sample(Event::MasterIsolated, Fate::Keeps, None);
+    let loose = Verdict::of_events([kept.clone().with("split-brain-writes", Severity::Warning, "Two masters.")]);
+    assert_eq!(compared(&Verdict::of_events([kept]), &loose).exit(false).exit, Exit::Violated);
+    assert_eq!(compared(&loose, &loose).exit(false).exit, Exit::Conformant);
+}
+
+#[rstest]
+#[case::harmless(Fate::Keeps, Fate::Keeps, None, Turn::Same)]
+#[case::a_new_error(Fate::Keeps, Fate::Loses, Some(("new", Severity::Error)), Turn::Worse)]
+#[case::refused(Fate::Keeps, Fate::NotTried, Some(("new", Severity::Error)), Turn::Worse)]
+#[case::a_restart_kept_it(Fate::Keeps, Fate::Loses, Some(("new", Severity::Warning)), Turn::Worse)]
+#[case::a_cache(Fate::Loses, Fate::Loses, Some(("new", Severity::Warning)), Turn::AsBad)]
+#[case::as_at_each_restart(Fate::Loses, Fate::Loses, Some(("known", Severity::Error)), Turn::AsBad)]
+#[case::one_program(Fate::Keeps, Fate::Keeps, Some(("new", Severity::Untested)), Turn::Unknown)]
+#[case::not_tried(Fate::Keeps, Fate::NotTried, None, Turn::Unknown)]
+#[case::accepted(Fate::Keeps, Fate::Loses, Some(("migrated", Severity::Error)), Turn::Accepted)]
+fn an_upgrade_is_compared_with_a_restart_of_the_base(
+    #[case] restart: Fate,
+    #[case] fate: Fate,
+    #[case] finding: Option<(&str, Severity)>,
+    #[case] turn: Turn,
+) {
+    let before = Verdict::of_events([Survival::sample(Event::Rollout, restart, None).with("known", Severity::Warning, "Known.")]);
+    let upgrade = finding
+        .into_iter()
+        .fold(Survival::sample(Event::Upgrade, fate, None), |survival, (id, severity)| survival.with(id, severity, "Seen."));
+    let (mut upgrade, mut changes) = (Verdict::of_events([upgrade]), Changes::default());
+    upgrade.accept(|id| (id == "migrated").then(|| "done by hand".into()));
+    changes.add_upgrade("k8s", &before, &upgrade);
+    assert_eq!(changes.changes[0].turn, turn);
+}

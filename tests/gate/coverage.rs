@@ -1,0 +1,137 @@
+//! Each changed file that may concern a Redis is tested or named, and an unrelated change passes.
+
+use super::{CLAIM, Files, answer, between, command, expect, forgetful, history, quick};
+use rstest::rstest;
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpListener,
+    sync::mpsc,
+};
+
+const ON: &str = "aof: 'yes'\n";
+const OFF: &str = "aof: 'no'\n";
+const LOSES: &str = "LOSES writes";
+
+/// Changes files beside a chart whose value `aof` decides whether Redis keeps anything.
+fn beside_a_chart(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i32>, String) {
+    let template = CLAIM.replace("'yes'", "'{{ .Values.aof }}', --save, ''");
+    let chart = [
+        ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n"),
+        ("chart/values.yaml", ON),
+        ("chart/templates/r.yaml", &template),
+    ];
+    between(&[&chart, before].concat(), after, arguments)
+}
+
+#[test]
+fn a_changed_values_file_touches_the_charts() {
+    expect(&beside_a_chart(&[("env/prod.yaml", ON)], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml"]), 1, LOSES);
+}
+
+#[test]
+fn values_that_nothing_was_rendered_with_are_named() {
+    let file = "chart/values-prod.yaml";
+    expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 4, "add --values chart/values-prod.yaml");
+}
+
+#[test]
+fn values_that_the_change_adds_are_not_used_for_the_base() {
+    expect(&beside_a_chart(&[], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml", "chart"]), 1, LOSES);
+}
+
+#[test]
+fn an_overlay_that_another_builds_on_is_tested() {
+    let dev = "resources: [../prod]\npatches:\n- target: {kind: StatefulSet}\n  patch: '[{op: replace, path: /spec/template/spec/containers/0/args, value: [--appendonly, \"yes\"]}]'\n";
+    let before = [
+        ("ov/base/r.yaml", CLAIM),
+        ("ov/base/kustomization.yaml", "resources: [r.yaml]\n"),
+        ("ov/prod/kustomization.yaml", "resources: [../base]\n"),
+        ("ov/dev/kustomization.yaml", dev),
+    ];
+    expect(&between(&before, &[("ov/base/r.yaml", &forgetful())], &[]), 1, "in ov/prod");
+}
+
+#[rstest]
+#[case::below_a_kustomization_that_does_not_list_it("app/redis/r.yaml")]
+#[case::in_a_hidden_folder(".k8s/r.yaml")]
+fn a_redis_is_tested(#[case] file: &str) {
+    let before = [
+        ("app/kustomization.yaml", "resources: [c.yaml]\n"),
+        ("app/c.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n"),
+        (file, CLAIM),
+    ];
+    expect(&between(&before, &[(file, &forgetful())], &[]), 1, LOSES);
+}
+
+#[test]
+fn a_release_that_cannot_run_here_is_named() {
+    let release = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: jobs}\nspec:\n  chart: {spec: {chart: redis}}\n  values: {master: {persistence: {enabled: true}}}\n";
+    expect(&between(&[("flux/r.yaml", release)], &[("flux/r.yaml", &release.replace("true", "false"))], &[]), 4, "flux/r.yaml");
+}
+
+#[rstest]
+#[case::as_they_are(CLAIM.to_owned(), forgetful(), 0, "nothing that Redis needs has changed")]
+#[case::with_their_contents_exchanged(forgetful(), CLAIM.to_owned(), 1, "in f/prod")]
+fn moved_sets_are_paired(#[case] prod: String, #[case] staging: String, #[case] exit: i32, #[case] words: &str) {
+    let before = [("e/dev/r.yaml", &*forgetful()), ("e/prod/r.yaml", CLAIM)];
+    let after = [("e/dev/r.yaml", ""), ("e/prod/r.yaml", ""), ("f/staging/r.yaml", &staging), ("f/prod/r.yaml", &prod)];
+    expect(&between(&before, &after, &[]), exit, words);
+}
+
+#[rstest]
+#[case::compose_without_its_env_file("c/compose.yaml", "services:\n  redis: {image: 'redis:7', env_file: .env}\n", "README.md")]
+#[case::services_of_a_framework(
+    "config/services.yaml",
+    "services:\n  Redis:\n    class: Redis\n    calls: [[connect, [redis]]]\n",
+    "README.md"
+)]
+#[case::a_chart_without_redis("web/templates/c.yaml", "host: {{ required \"a host\" .Values.host }}\n", "web/values.yaml")]
+fn what_cannot_be_read_does_not_fail_an_unrelated_change(#[case] file: &str, #[case] text: &str, #[case] changed: &str) {
+    let before = [("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"), (file, text)];
+    expect(&between(&before, &[(changed, "title: Shop\n")], &[]), 0, "nothing that Redis needs has changed");
+}
+
+#[test]
+fn a_new_image_that_the_registry_withholds_is_untested_and_asked_for_again() {
+    let registry = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let config = format!("registries:\n  mirrors: {{docker.io: 'http://{}'}}\n", registry.local_addr().expect("an address"));
+    let (asked, requests) = mpsc::channel();
+    std::thread::spawn(move || {
+        for mut connection in registry.incoming().flatten() {
+            let mut request = [0; 4096];
+            let length = connection.read(&mut request).expect("a request");
+            asked.send(String::from_utf8_lossy(&request[..length]).into_owned()).expect("the test runs");
+            connection.write_all(b"HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").expect("sent");
+        }
+    });
+    let [old, new] = ["redis:7.0-old", "redis:7.0-alpnie"].map(|image| CLAIM.replace("redis:7", image));
+    let shop = history(&[("redis-conformance.yaml", &config), ("a/r.yaml", &old)], &[("a/r.yaml", &new)]);
+    for _ in 0..2 {
+        let output = answer(command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"));
+        expect(&output, 4, "the new image was not tested: redis:7.0-alpnie");
+        assert_ne!(requests.try_iter().filter(|request| request.contains("7.0-alpnie")).count(), 0);
+    }
+    let same_image = old.replace("'yes'", "'yes', --maxmemory, 9mb");
+    let shop = history(&[("redis-conformance.yaml", &config), ("a/r.yaml", &old)], &[("a/r.yaml", &same_image)]);
+    let output = answer(command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"));
+    expect(&output, 0, " runs in its place: ");
+}
+
+const STORED: &str =
+    "services:\n  redis:\n    image: redis:7\n    command: redis-server --appendonly yes\n    volumes: ['a_b:/data']\nvolumes: {a_b: {}}\n";
+
+#[rstest]
+#[case::another_spelling("c/compose.yaml", STORED.replace("a_b", "a-b"))]
+#[case::an_external_volume("c/compose.yaml", STORED.replace("{}", "{external: true}"))]
+#[case::another_project("c/.env", "COMPOSE_PROJECT_NAME=shop\n".to_owned())]
+fn a_compose_volume_that_becomes_another_is_named(#[case] file: &str, #[case] text: String) {
+    expect(&between(&[("c/compose.yaml", STORED)], &[(file, &text)], &[]), 4, "(volume a_b of project c)");
+}
+
+#[test]
+fn a_compose_file_is_tested_with_its_override() {
+    let without = STORED.replace("yes", "no");
+    let before =
+        [("compose.yaml", &*without), ("compose.override.yaml", "services:\n  redis:\n    command: redis-server --appendonly yes\n")];
+    expect(&between(&before, &[("compose.override.yaml", "")], &[]), 1, LOSES);
+}

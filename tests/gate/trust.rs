@@ -1,0 +1,115 @@
+//! A change runs no program of its own outside a pod, and reads no file or variable of this machine.
+
+use super::{CLAIM, Files, answer, between, command, expect, history, quick};
+use rstest::rstest;
+use std::fs;
+use tempfile::TempDir;
+
+const MARKER: &str = "marker-of-this-machine";
+const REMEDY: &str = "--trust-change";
+
+/// A folder outside the repository.
+struct Outside(TempDir);
+
+impl Outside {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let manifests = CLAIM.replace("--appendonly", &format!("--{MARKER}"));
+        for (name, text) in [
+            ("r.conf", format!("{MARKER} 1\n")),
+            ("env", format!("WORD={MARKER}\n")),
+            ("r.yaml", manifests),
+            ("kustomization.yaml", "resources: [r.yaml]".into()),
+        ] {
+            fs::write(folder.path().join(name), text).expect("written");
+        }
+        Self(folder)
+    }
+
+    /// Puts its path in the place of `OUTSIDE`.
+    fn fill(&self, text: &str) -> String {
+        text.replace("OUTSIDE", &self.0.path().display().to_string())
+    }
+
+    fn trace(&self) -> Option<String> {
+        fs::read_to_string(self.0.path().join("trace")).ok()
+    }
+}
+
+fn with_a_variable(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i32>, String) {
+    let shop = history(before, after);
+    let cache = tempfile::tempdir().expect("a folder");
+    answer(command(shop.path(), arguments).env("WORD_OF_CI", MARKER).env("XDG_CACHE_HOME", cache.path()))
+}
+
+#[rstest]
+#[case::not_at_all(&[], 4, REMEDY)]
+#[case::if_it_is_trusted(&[REMEDY], 0, "nothing got worse")]
+fn a_program_that_the_change_adds_runs(#[case] arguments: &[&str], #[case] exit: i32, #[case] words: &str) {
+    let outside = Outside::new();
+    let program = outside.fill("#!/bin/sh\necho ran >OUTSIDE/trace\nexec redis-server \"$@\"\n");
+    let changed = CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb");
+    let after =
+        [("bin/redis-server", &*program), ("redis-conformance.yaml", "images: {unused: bin/redis-server}\n"), ("a/r.yaml", &changed)];
+    expect(&between(&[("a/r.yaml", CLAIM)], &after, arguments), exit, words);
+    assert_eq!(outside.trace().is_some(), exit == 0);
+}
+
+#[rstest]
+#[case::of_the_base_runs_without_other_variables("base", &[], 0, Some("base\n"))]
+#[case::of_the_base_gets_a_named_variable("base", &["--env", "WORD_OF_CI"], 0, Some("base marker-of-this-machine\n"))]
+#[case::that_the_change_alters_does_not_run("change", &[], 4, Some("base\n"))]
+fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i32, #[case] trace: Option<&str>) {
+    let outside = Outside::new();
+    let feature = |word: &str| {
+        outside.fill(&format!(
+            "Feature: Jobs\n  @JOB-1\n  Rule: It runs\n    Scenario: a step\n      Given Redis runs from the manifests
+      And clients have written to it\n      When the document's commands are carried out\n        \"\"\"\n        echo {word} $(env | sed -n 's/^WORD_OF_.*=//p') >>OUTSIDE/trace\n        \"\"\"
+      Then every acknowledged write is still there\n"
+        ))
+    };
+    let config = "systems:\n  jobs: {features: jobs.feature, manifests: a}\n";
+    let before = [("redis-conformance.yaml", config), ("jobs.feature", &feature("base")), ("a/r.yaml", CLAIM)];
+    let after = [("jobs.feature", &*feature(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb"))];
+    let output = with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat());
+    expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
+    let runs = if exit == 0 { 2 } else { 1 };
+    assert_eq!(outside.trace(), trace.map(|line| line.repeat(runs)));
+}
+
+const COMPOSE: &str = "services:\n  redis:\n    image: redis:7\n";
+
+#[rstest]
+#[case::a_bind_mount("    command: redis-server /r.conf\n    volumes: ['OUTSIDE/r.conf:/r.conf']\n", 4, "an empty volume is mounted")]
+#[case::an_env_file("    command: sh -c 'redis-server --$$WORD 1'\n    env_file: OUTSIDE/env\n", 3, REMEDY)]
+#[case::a_variable("    command: redis-server --${WORD_OF_CI:-unset} 1\n", 1, "unset")]
+fn a_compose_file_cannot_show_what_is_outside(#[case] lines: &str, #[case] exit: i32, #[case] words: &str) {
+    let outside = Outside::new();
+    let changed = outside.fill(&format!("{COMPOSE}{lines}"));
+    let run = |arguments| with_a_variable(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &changed)], &quick(arguments));
+    let output = run(&[]);
+    expect(&output, exit, words);
+    assert!(!output.1.contains(MARKER), "{}", output.1);
+    expect(&run(&[REMEDY]), 1, MARKER);
+}
+
+#[test]
+fn a_kustomization_cannot_build_on_what_is_outside() {
+    let outside = Outside::new();
+    let kustomization = outside.fill("resources: [../../../../../../../../..OUTSIDE]\n");
+    let before = [("k/kustomization.yaml", "resources: [r.yaml]\n"), ("k/r.yaml", CLAIM)];
+    let output = between(&before, &[("k/kustomization.yaml", &kustomization)], &[]);
+    expect(&output, 3, REMEDY);
+    assert!(!output.1.contains(MARKER), "{}", output.1);
+}
+
+#[test]
+fn what_the_base_uses_keeps_working() {
+    let outside = Outside::new();
+    fs::write(outside.0.path().join("r.conf"), "appendonly yes\n").expect("written");
+    let compose = outside.fill(&format!(
+        "{COMPOSE}    command: redis-server /r.conf --dbfilename ${{WORD_OF_CI:?}}\n    volumes: ['OUTSIDE/r.conf:/r.conf', 'data:/data']\nvolumes: {{data: {{}}}}\n"
+    ));
+    let changed = compose.replace("--dbfilename", "--maxmemory 9mb --dbfilename");
+    expect(&with_a_variable(&[("c/compose.yaml", &compose)], &[("c/compose.yaml", &changed)], &quick(&[])), 0, "nothing got worse");
+}

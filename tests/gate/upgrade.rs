@@ -1,0 +1,29 @@
+//! `verify --from`, for the causes that `fixtures/changes/ROLLOUTS.tsv` does not show.
+
+use super::{CLAIM, forgetful};
+use rstest::rstest;
+use serde_json::{Value, json};
+use std::{fs, process::Command};
+
+fn snapshots(image: &str) -> String {
+    CLAIM.replace("'yes'", "'no'").replace("redis:7", image)
+}
+
+#[rstest]
+#[case::append_only_file_off(CLAIM.replace("'yes'", "'yes', --save, ''"), snapshots("redis:7"), 1, "append-only-file-ignored", "loses")]
+#[case::first_persistence(forgetful(), CLAIM.to_owned(), 0, "old-data-not-persistent", "loses")]
+#[case::newer_redis(snapshots("redis:7.0"), snapshots("redis:8.2"), 0, "rollback-loses-data", "keeps")]
+#[case::one_program_for_two_images(snapshots("redis:7.0.1"), snapshots("redis:7.0.2"), 4, "image-change-not-tested", "keeps")]
+fn an_upgrade_has_one_cause(#[case] old: String, #[case] new: String, #[case] exit: i32, #[case] id: &str, #[case] fate: &str) {
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("old.yaml"), old).and_then(|()| fs::write(folder.path().join("new.yaml"), new)).expect("written");
+    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .current_dir(folder.path())
+        .args(["verify", "new.yaml", "--from", "old.yaml", "--event", "upgrade", "--format", "json"])
+        .output()
+        .expect("the program starts");
+    let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let ids: Vec<&Value> = report["findings"].as_array().expect("findings").iter().map(|finding| &finding["id"]).collect();
+    let found = json!([output.status.code(), ids, report["survival"][0]["results"]["upgrade"]["fate"]]);
+    assert_eq!(found, json!([exit, [id], fate]), "{:#}", report["findings"]);
+}
