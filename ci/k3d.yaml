@@ -4,6 +4,8 @@ apiVersion: k3d.io/v1alpha5
 kind: Simple
 metadata:
   name: redis-conformance
+kubeAPI:
+  hostIP: 127.0.0.1
 servers: 1
 agents: 5
 options:

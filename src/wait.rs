@@ -115,6 +115,12 @@ pub async fn pause(time: Duration) {
     nap(time).await;
 }
 
+/// Blocks the thread for the time that a server asks for.
+#[expect(clippy::disallowed_methods, reason = "the one place that blocks")]
+pub(crate) fn block(time: Duration) {
+    std::thread::sleep(time);
+}
+
 #[expect(clippy::disallowed_methods, reason = "the one place that sleeps")]
 async fn nap(time: Duration) {
     tokio::time::sleep(time).await;

@@ -69,6 +69,8 @@ jobs:
           image=ghcr.io/${GITHUB_REPOSITORY,,}:${TAG#v}-$ARCH
           docker build --file Dockerfile --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag "$image" program
           docker run --rm --privileged "$image" doctor
+          # No stand-in can pass this.
+          docker run --rm --privileged "$image" images pull redis:7-alpine
           docker tag "$image" "redis-conformance-node:${TAG#v}"
           program/redis-conformance verify k8s/mcp --event pod-deleted --target docker
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GITHUB_TOKEN"
@@ -102,3 +104,19 @@ jobs:
           cd archives
           sha256sum -- *.tar.gz >SHA256SUMS
           gh release create "$TAG" --repo "$GITHUB_REPOSITORY" --verify-tag --title "$TAG" --notes-file ../notes.md -- SHA256SUMS *.tar.gz
+
+  crate:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      # `cargo binstall` finds the release by `repository`.
+      - env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          sed -i "s|^documentation = .*|&\nrepository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\"|" Cargo.toml
+          cargo +1.95 publish --locked --allow-dirty

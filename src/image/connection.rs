@@ -1,10 +1,11 @@
 //! Single requests to a registry and to the hosts it names. It follows nothing and logs in nowhere.
 
 use super::{
-    ImageError,
+    ImageError, proxy,
     reference::Reference,
     registries::{Endpoint, Registries, is_loopback},
 };
+use crate::wait;
 use serde::Deserialize;
 use std::{
     fs, io,
@@ -18,12 +19,18 @@ use ureq::{
     tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem},
 };
 
+/// The pauses before a request is repeated, unless the answer has `Retry-After`.
+const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+/// A longer `Retry-After` is a refusal.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
 /// Sends requests for one reference, and says in whose name an error is.
 pub(super) struct Connection {
     agent: Agent,
     pub(super) host: String,
     reference: String,
     silence: Duration,
+    near: bool,
 }
 
 /// The kinds of request that a pull needs.
@@ -36,6 +43,7 @@ pub(super) enum Method {
 impl Connection {
     /// Connects to nobody yet.
     pub(super) fn new(registries: &Registries, endpoint: &Endpoint, reference: &Reference) -> Result<Self, ImageError> {
+        // This machine is never behind a proxy, nor is a mirror without encryption.
         let near = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
         let config = Agent::config_builder()
             .tls_config(
@@ -44,8 +52,8 @@ impl Connection {
                     .root_certs(RootCerts::from(authorities(registries)?))
                     .build(),
             )
-            // This machine is never behind a proxy, nor is a mirror without encryption.
-            .proxy(if near { None } else { Proxy::try_from_env() })
+            // Each request chooses its own.
+            .proxy(None)
             .timeout_resolve(Some(registries.connect))
             .timeout_connect(Some(registries.connect))
             .timeout_per_read(Some(registries.silence))
@@ -56,20 +64,36 @@ impl Connection {
             .accept_encoding("identity")
             .user_agent(concat!("redis-conformance/", env!("CARGO_PKG_VERSION")))
             .build();
-        Ok(Self { agent: config.into(), host: endpoint.host.clone(), reference: reference.to_string(), silence: registries.silence })
+        Ok(Self { agent: config.into(), host: endpoint.host.clone(), reference: reference.to_string(), silence: registries.silence, near })
     }
 
-    /// Any answer, whatever it says.
+    /// Any answer, whatever it says. A host that is busy for a moment is asked again.
     pub(super) fn ask(&self, method: Method, url: &str, accept: &str, authorization: Option<&str>) -> Result<Response<Body>, ImageError> {
-        let request = if method == Method::Head { self.agent.head(url) } else { self.agent.get(url) };
-        let request = request.header(header::ACCEPT, accept);
-        let request = if let Some(authorization) = authorization { request.header(header::AUTHORIZATION, authorization) } else { request };
-        request.call().map_err(|error| self.failure(&error))
+        let mut pauses = PAUSES.iter();
+        loop {
+            let request = if method == Method::Head { self.agent.head(url) } else { self.agent.get(url) };
+            let request = request.config().proxy(self.proxy(url)?).build().header(header::ACCEPT, accept);
+            let request =
+                if let Some(authorization) = authorization { request.header(header::AUTHORIZATION, authorization) } else { request };
+            let answer = request.call().map_err(|error| self.failure(&error))?;
+            let asked =
+                answer.headers().get(header::RETRY_AFTER).and_then(|time| time.to_str().ok()?.parse().ok()).map(Duration::from_secs);
+            let pause = pauses.next().map(|pause| asked.unwrap_or(*pause)).filter(|pause| *pause <= LONGEST_PAUSE);
+            let Some(pause) = pause.filter(|_| [429, 502, 503, 504].contains(&answer.status().as_u16())) else { return Ok(answer) };
+            tracing::warn!(host = self.host, status = %answer.status(), ?pause, "the registry is asked again");
+            wait::block(pause);
+        }
     }
 
     /// Any answer to a form.
     pub(super) fn post(&self, url: &str, form: &str) -> Result<Response<Body>, ImageError> {
-        self.agent.post(url).content_type("application/x-www-form-urlencoded").send(form).map_err(|error| self.failure(&error))
+        let request = self.agent.post(url).config().proxy(self.proxy(url)?).build();
+        request.content_type("application/x-www-form-urlencoded").send(form).map_err(|error| self.failure(&error))
+    }
+
+    fn proxy(&self, url: &str) -> Result<Option<Proxy>, ImageError> {
+        let address = proxy::of(url, |name| std::env::var(name).ok()).filter(|_| !self.near);
+        address.map(|address| Proxy::new(&address).map_err(|error| self.failure(&error))).transpose()
     }
 
     /// What an answer means that does not say yes. `known` says whether a login was sent.
@@ -95,7 +119,7 @@ impl Connection {
             Error::InvalidProxyUrl | Error::ConnectProxyFailed(_) => {
                 self.unreachable("the proxy does not connect; check HTTPS_PROXY and NO_PROXY")
             }
-            Error::Rustls(error) => self.unreachable(&distrust(error)),
+            Error::Rustls(error) => self.distrusted(error),
             _ => self.unreachable("what answers there is not a registry; check its address"),
         }
     }
@@ -107,7 +131,7 @@ impl Connection {
             return self.failure(error);
         }
         if let Some(error) = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-            return self.unreachable(&distrust(error));
+            return self.distrusted(error);
         }
         match error.kind() {
             io::ErrorKind::ConnectionRefused => self.failure(&Error::ConnectionFailed),
@@ -121,6 +145,18 @@ impl Connection {
     /// The registry cannot be used, for a reason in our own words.
     pub(super) fn unreachable(&self, reason: &str) -> ImageError {
         ImageError::Unreachable { host: self.host.clone(), reason: reason.to_owned() }
+    }
+
+    /// A certificate that is not trusted is no outage: nothing may stand in for the image.
+    fn distrusted(&self, error: &rustls::Error) -> ImageError {
+        match (error, self.unreachable(&distrust(error))) {
+            (rustls::Error::InvalidCertificate(_), outage) => self.unusable(outage.to_string()),
+            (_, outage) => outage,
+        }
+    }
+
+    pub(super) fn unusable(&self, reason: String) -> ImageError {
+        ImageError::Unsupported { reference: self.reference.clone(), reason }
     }
 
     /// What came is wrong, for a reason in our own words.

@@ -17,6 +17,7 @@ mod lock;
 mod login;
 mod manifest;
 mod near;
+mod proxy;
 mod pull;
 #[cfg(test)]
 mod random;

@@ -13,6 +13,9 @@ use super::{
 };
 use std::fs;
 
+/// So many indexes may lead to one another.
+const INDEXES: usize = 4;
+
 /// How far an image is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
@@ -57,12 +60,13 @@ pub(super) fn pull(
     let mut own = digest.clone();
     let machine = Platform::here();
     let other = |there| ImageError::Platform { reference: reference.to_string(), wanted: machine.to_string(), there };
-    if let Document::Index(images) = Document::parse(&bytes).map_err(unsupported)? {
+    for _ in 0..INDEXES {
+        let Document::Index(images) = Document::parse(&bytes).map_err(unsupported)? else { break };
         let chosen = choose(&images, &machine).map_err(other)?;
         (own, bytes) = registry.manifest(&chosen.digest.to_string())?;
     }
     let Document::Image(manifest) = Document::parse(&bytes).map_err(unsupported)? else {
-        return Err(unsupported("its index leads to another index".to_owned()));
+        return Err(unsupported(format!("its indexes are nested more than {INDEXES} levels deep")));
     };
     let unwritable = |cause| ImageError::writing(reference, blobs.cache, cause);
     blobs.keep(&own, &bytes).map_err(unwritable)?;
@@ -123,5 +127,16 @@ mod tests {
         fake.push_manifest("x", "1", &json!({ "schemaVersion": 1, "fsLayers": [] }));
         let reason = "its format (schema 1) is out of use since 2019; push it again with a current Docker or skopeo";
         assert_eq!(failure(&fake), format!("x:1 cannot be run: {reason}"));
+    }
+
+    #[test]
+    fn an_index_may_lead_to_another_index() {
+        let (fake, cache) = (Fake::start(), tempfile::tempdir().unwrap());
+        crate::image::Store::open(cache.path()).unwrap();
+        let image = fake.push("x", "image", &[]);
+        let inner = fake.push_manifest("x", "inner", &json!({"manifests": [{"digest": image, "size": 1}]}));
+        let outer = fake.push_manifest("x", "1", &json!({"manifests": [{"digest": inner, "size": 1}]}));
+        let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
+        assert_eq!(pull(&Blobs { cache: cache.path() }, &Registries::default(), &reference, None, &|_| ()).unwrap(), (outer, image));
     }
 }

@@ -95,21 +95,39 @@ impl Registry {
 
     /// One request and what it leads to. Only this registry's own interface gets the login, as with Docker.
     fn follow(&self, method: Method, url: &str, accept: &str) -> Result<Response<Body>, ImageError> {
-        let mut url = url.to_owned();
-        for _ in 0..=REDIRECTS {
-            let ours = url.strip_prefix(&self.endpoint.origin).is_some_and(|path| path.starts_with("/v2/"));
-            let login = self.login.borrow();
-            let answer = self.connection.ask(method, &url, accept, login.authorization().filter(|_| ours))?;
-            if !answer.status().is_redirection() {
-                return Ok(answer);
-            }
-            let place = answer.headers().get(header::LOCATION).and_then(|place| place.to_str().ok());
-            url = place
-                .and_then(|place| beside(&url, place))
-                .ok_or_else(|| self.connection.unreachable("it redirects to an address that cannot be used"))?;
+        let login = self.login.borrow();
+        let is_ours = |url: &str| url.strip_prefix(&self.endpoint.origin).is_some_and(|path| path.starts_with("/v2/"));
+        let (answer, url) = follow(&self.connection, method, url, accept, |url| login.authorization().filter(|_| is_ours(url)))?;
+        if answer.status() == StatusCode::FORBIDDEN && !url.starts_with(&format!("{}/", self.endpoint.origin)) {
+            let (registry, host) = (&self.connection.host, url.split(['/', '?']).nth(2).unwrap_or_default());
+            return Err(self
+                .connection
+                .unusable(format!("{registry} redirects to {host}, which refuses (status 403); check your firewall or proxy")));
         }
-        Err(self.connection.unreachable("it redirects in a circle"))
+        Ok(answer)
     }
+}
+
+/// The answer at the end of all redirects, with its address. `authorization` gives the login for each address.
+pub(super) fn follow<'a>(
+    connection: &Connection,
+    method: Method,
+    url: &str,
+    accept: &str,
+    authorization: impl Fn(&str) -> Option<&'a str>,
+) -> Result<(Response<Body>, String), ImageError> {
+    let mut url = url.to_owned();
+    for _ in 0..=REDIRECTS {
+        let answer = connection.ask(method, &url, accept, authorization(&url))?;
+        if !answer.status().is_redirection() {
+            return Ok((answer, url));
+        }
+        let place = answer.headers().get(header::LOCATION).and_then(|place| place.to_str().ok());
+        url = place
+            .and_then(|place| beside(&url, place))
+            .ok_or_else(|| connection.unreachable("it redirects to an address that cannot be used"))?;
+    }
+    Err(connection.unreachable("it redirects in a circle"))
 }
 
 /// The address that `place` means in an answer of `url`; never from HTTPS to HTTP.
@@ -162,6 +180,46 @@ mod tests {
         let fake = Fake::start();
         fake.answers(move |_| Some((status, Vec::new(), body.into())));
         assert_eq!(message(&registry(&fake.host)), format!("{} {}", fake.host, expected.replace("HOST", &fake.host)));
+    }
+
+    #[rstest]
+    #[case::for_a_moment(429, "0", true)]
+    #[case::briefly_down(503, "0", true)]
+    #[case::for_an_hour(429, "3600", false)]
+    fn a_busy_registry_is_asked_again(#[case] status: u16, #[case] seconds: &'static str, #[case] succeeds: bool) {
+        let (fake, first) = (Fake::start(), std::sync::atomic::AtomicBool::new(true));
+        fake.push("x", "7.1", &[]);
+        fake.answers(move |_| {
+            first.swap(false, std::sync::atomic::Ordering::Relaxed).then(|| (status, vec![("Retry-After", seconds.into())], Vec::new()))
+        });
+        assert_eq!(registry(&fake.host).manifest("7.1").is_ok(), succeeds);
+        assert_eq!(fake.lines().len(), 1 + usize::from(succeeds));
+    }
+
+    #[test]
+    fn a_refusal_after_a_redirect_names_the_host_that_refuses() {
+        let (fake, other) = (Fake::start(), Fake::start());
+        let location = format!("http://{}/blob?signature=secret", other.host);
+        fake.answers(move |_| Some((307, vec![("Location", location.clone())], Vec::new())));
+        other.answers(|_| Some((403, Vec::new(), Vec::new())));
+        let message = message(&registry(&fake.host));
+        assert!(message.contains(&format!("redirects to {}, which refuses", other.host)) && !message.contains("secret"), "{message}");
+    }
+
+    #[test]
+    fn the_token_endpoint_may_redirect() {
+        let fake = Fake::start();
+        fake.push("x", "7.1", &[]);
+        fake.serve("/moved", br#"{"token":"t"}"#);
+        let challenge = format!("Bearer realm=\"http://{}/token\"", fake.host);
+        fake.answers(move |request| match &request.line {
+            line if line.contains("/token") => Some((302, vec![("Location", "/moved".into())], Vec::new())),
+            line if line.contains("/v2/") && !request.headers.contains_key("authorization") => {
+                Some((401, vec![("WWW-Authenticate", challenge.clone())], Vec::new()))
+            }
+            _ => None,
+        });
+        registry(&fake.host).manifest("7.1").unwrap();
     }
 
     #[test]

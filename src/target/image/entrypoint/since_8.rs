@@ -22,6 +22,7 @@ const REMEDY: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 /// Gives the server's files to `redis` where it could not use them, and tells whether the server is to become `redis`.
 pub(super) fn prepare(arguments: &[OsString]) -> io::Result<bool> {
     let Some((program, rest)) = arguments.split_first() else { return Ok(false) };
+    let program = Path::new(program).strip_prefix("/usr/local/bin").map_or(program.as_os_str(), Path::as_os_str);
     let sentinel = program == "redis-sentinel" || program == "redis-server" && rest.iter().any(|argument| argument == "--sentinel");
     let drops = (sentinel || program == "redis-server") && !is_set("SKIP_DROP_PRIVS") && getuid().is_root() && has_users() && may_drop()?;
     if !drops || is_set("SKIP_FIX_PERMS") {

@@ -60,7 +60,6 @@ struct Tool {
     list: &'static str,
     kubeconfig: &'static str,
     load: &'static str,
-    load_from_docker: &'static str,
     delete: &'static str,
     /// Which containers are a cluster's nodes: the label that has the cluster's name, and what tells them from others beside them.
     nodes: [&'static str; 2],
@@ -73,7 +72,6 @@ static KIND: Tool = Tool {
     list: "get clusters",
     kubeconfig: "get kubeconfig --name NAME",
     load: "load image-archive IMAGE --name NAME",
-    load_from_docker: "load docker-image IMAGE --name NAME",
     delete: "delete cluster --name NAME",
     nodes: ["label=io.x-k8s.kind.cluster", "label=io.x-k8s.kind.role"],
 };
@@ -84,8 +82,7 @@ static K3D: Tool = Tool {
     create: "cluster create NAME --config CONFIG --wait --timeout 180s --kubeconfig-update-default=false --kubeconfig-switch-context=false",
     list: "cluster list --no-headers",
     kubeconfig: "kubeconfig get NAME",
-    load: "image import IMAGE --cluster NAME",
-    load_from_docker: "image import IMAGE --cluster NAME",
+    load: "image import IMAGE --cluster NAME --mode direct",
     delete: "cluster delete NAME",
     // Beside them is one that spreads the load.
     nodes: ["label=k3d.cluster", "name=-(server|agent)-[0-9]+$"],
@@ -171,7 +168,30 @@ impl Made {
             return Ok(());
         }
         let archive = archive.to_str().context("the archive has a name that is no text")?;
-        self.program.run(&words(self.tool.load, &self.name, &[("IMAGE", archive)]), LOAD).await.map(drop)
+        self.import(archive, &image.name).await
+    }
+
+    async fn import(&self, archive: &str, name: &str) -> anyhow::Result<()> {
+        // Imports of k3d disturb each other, and it only logs a failure.
+        static K3D_IMPORT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let turn = if self.tool.name == K3D.name { Some(K3D_IMPORT.lock().await) } else { None };
+        self.program.run(&words(self.tool.load, &self.name, &[("IMAGE", archive)]), LOAD).await?;
+        anyhow::ensure!(
+            turn.is_none() || self.has(name, "sha256:").await,
+            "k3d did not import {name} on every node; see `k3d image import --verbose`"
+        );
+        Ok(())
+    }
+
+    /// Saves an image of Docker for this machine's platform. With the containerd store, its index also names platforms that are not here.
+    async fn save(&self, image: &str, archive: &str) -> anyhow::Result<()> {
+        let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], PATIENCE).await?;
+        // Docker before 28 lacks the flag.
+        if let Err(error) = self.docker.run(&["save", "--platform", platform.trim(), "--output", archive, image], LOAD).await {
+            tracing::debug!("the image is saved with all platforms: {error:#}");
+            self.docker.run(&["save", "--output", archive, image], LOAD).await?;
+        }
+        Ok(())
     }
 
     /// Sees to it that this machine's Docker has an image, and gives its id.
@@ -223,16 +243,22 @@ impl Source for Made {
             let written = tokio::task::spawn_blocking(move || archive::write(&stand_in, &reference, None, &to)).await??;
             return self.load(&file, &written).await.map(Ok);
         }
+        let reference = ImageRef::parse(image);
+        // An archive cannot carry a digest as its name, so the nodes pull it.
+        if reference.digest.is_some() {
+            return Ok(Ok(()));
+        }
         let id = match self.in_docker(image).await {
             Ok(id) => id,
             Err(error) => return Ok(Err(format!("{error:#}"))),
         };
-        let reference = ImageRef::parse(image);
-        // A digest is a name of its own, which the kubelet looks for.
-        if reference.digest.is_none() && self.has(&reference.full(), id.trim()).await {
-            return Ok(Ok(()));
+        if !self.has(&reference.full(), id.trim()).await {
+            let folder = tempfile::tempdir()?;
+            let archive = folder.path().join("image.tar").display().to_string();
+            self.save(image, &archive).await?;
+            self.import(&archive, &reference.full()).await?;
         }
-        self.program.run(&words(self.tool.load_from_docker, &self.name, &[("IMAGE", image)]), LOAD).await.map(|_| Ok(()))
+        Ok(Ok(()))
     }
 
     fn stays(&self) -> bool {
@@ -276,6 +302,9 @@ case "$1 $2" in
   'cluster list' | 'get clusters') [ ! -e "$(dirname "$0")/made" ] || echo 'conformance 1/1 5/5 true' ;;
   'cluster create' | 'create cluster') : >"$(dirname "$0")/made" ;;
   'kubeconfig get' | 'get kubeconfig') echo 'kind: Config' ;;
+  'image import') [ -e "$(dirname "$0")/fails" ] || echo sha256:0 >"$(dirname "$0")/second" ;;
+  'version --format') echo linux/amd64 ;;
+  'image inspect') echo sha256:3c ;;
   'ps --format') echo node-1 && echo node-2 ;;
   'exec node-1') echo '{"config":{"digest":"sha256:1a"}}' ;;
   'exec node-2') cat "$(dirname "$0")/second" ;;
@@ -303,8 +332,8 @@ esac
         &K3D,
         "cluster list --no-headers\ncluster create conformance --config FOLDER/k3d.yaml --wait --timeout 180s \
          --kubeconfig-update-default=false --kubeconfig-switch-context=false\n\
-         kubeconfig get conformance\nimage import /tmp/a.tar --cluster conformance\n\
-         image import /tmp/sha256:2b.tar --cluster conformance\ncluster delete conformance\n"
+         kubeconfig get conformance\nimage import /tmp/a.tar --cluster conformance --mode direct\n\
+         image import /tmp/sha256:2b.tar --cluster conformance --mode direct\ncluster delete conformance\n"
     )]
     #[tokio::test]
     async fn a_cluster_is_made_by_the_documented_command_line_and_deleted_again(#[case] tool: &'static Tool, #[case] expected: &str) {
@@ -327,6 +356,17 @@ esac
         let calls: String = calls.split_inclusive('\n').filter(|call| !call.starts_with("ps ") && !call.starts_with("exec ")).collect();
         let image = env::var(NODE_IMAGE).map(|image| format!(" --image {image}")).unwrap_or_default();
         assert_eq!(calls.replace(&image, ""), format!("version --format {{{{.Server.Version}}}}\n{expected}"));
+    }
+
+    #[tokio::test]
+    async fn an_image_of_docker_is_saved_for_one_platform_and_a_silent_failure_of_k3d_is_an_error() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let source = source(&K3D, folder.path());
+        fs::write(folder.path().join("fails"), "").expect("written");
+        let error = source.bring("redis:7", None).await.expect_err("one node lacks it");
+        assert!(error.to_string().starts_with("k3d did not import docker.io/library/redis:7"), "{error}");
+        let calls = fs::read_to_string(folder.path().join("calls")).expect("calls");
+        assert!(calls.contains("\nsave --platform linux/amd64 --output "), "{calls}");
     }
 
     #[rstest]
