@@ -79,11 +79,19 @@ const NOT_TRIED: (&str, i32) = ("not-tried", 4);
 
 #[rstest]
 #[case::hashed("user default on #$hash ~* +@all")]
-#[case::named_with_a_key_pattern("user default off\nuser app on #$hash ~app:* +@all")]
-#[case::default_may_only_ping("user default on nopass +ping\nuser app on >$(cat /given/word) ~* +@all")]
+#[case::named_with_a_key_pattern("user default off ~* +@all\nuser app on #$hash ~app:* +@all")]
 fn an_init_container_writes_the_acl_file(#[case] rules: &str) {
     let script = format!("hash=$(sha256sum </given/word | cut -c1-64); echo \"{rules}\" >/data/users");
     verify(&manifests("aclfile /data/users", &json!({"word": PASSWORD}), &script), "", &[], KEEPS);
+}
+
+#[rstest]
+#[case::default_is_off("user default off")]
+#[case::default_may_only_ping("user default on nopass +ping")]
+fn the_client_logs_in_and_finds_that_transactions_are_not_replayed(#[case] default: &str) {
+    let script = format!("echo \"{default}\nuser app on >$(cat /given/word) ~* +@all\" >/data/users");
+    let report = verify(&manifests("aclfile /data/users", &json!({"word": PASSWORD}), &script), "", &[], ("loses", 1));
+    assert!(report.contains("acl-blocks-transaction-replay"), "{report}");
 }
 
 #[rstest]
@@ -95,7 +103,8 @@ fn commands_are_renamed_or_disabled(#[case] config: &str) {
 
 #[test]
 fn an_unknown_password_is_not_tried_until_the_config_file_has_it() {
-    let manifests = manifests(&format!("user default off\nuser app on #{:x} ~* +@all", Sha256::digest(PASSWORD)), &json!({}), "true");
+    let manifests =
+        manifests(&format!("user default off ~* +@all\nuser app on #{:x} ~* +@all", Sha256::digest(PASSWORD)), &json!({}), "true");
     assert!(verify(&manifests, "", &[], NOT_TRIED).contains("password-env"));
     verify(&manifests, "{workload: Pod/redis, username: app, password-env: LOGIN_PASSWORD}", &[], KEEPS);
     verify(&manifests, "{username: app, password-file: word}", &[("word", &format!("{PASSWORD}\n"))], KEEPS);

@@ -48,9 +48,18 @@ fn of_rules(all: &[Reported], fails: impl Fn(usize) -> bool) -> Vec<Finding> {
         text.extend(found.notes().map(|(name, note)| format!("\n{name}: {note}")));
         // Readers drop findings that share a fingerprint, so several in one file are numbered.
         let above = all.iter().filter(|other| key(other) == key(reported) && other.finding.place < found.place).count();
-        Finding { identity: format!("{}\n{above}", found.subject), ..finding(&found.id, &text, found.place.as_ref(), system, fails(index)) }
+        let noted = |rule: &str, text: &str, is_error, identity| Finding {
+            identity,
+            ..finding(rule, text, found.place.as_ref(), system, is_error)
+        };
+        // A warning fails a run only by `--require` or in a gate. That failure is a result of its own.
+        let is_required = fails(index) && found.severity == Severity::Warning && found.id != SURVIVAL;
+        let identity = format!("{}\n{above}", found.subject);
+        let failure =
+            is_required.then(|| noted(SURVIVAL, text.lines().next().unwrap_or_default(), true, format!("{} {identity}", found.id)));
+        failure.into_iter().chain([noted(&found.id, &text, fails(index) && !is_required, identity)])
     };
-    all.iter().enumerate().map(note).collect()
+    all.iter().enumerate().flat_map(note).collect()
 }
 
 /// What a run found: each cause of a loss, and each reason for which promises do not hold.

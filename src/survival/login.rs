@@ -133,7 +133,12 @@ impl Access {
         }
         let place = settings.iter().find_map(|name| self.server.config.setting(name)).map_or(&id.place, |setting| &setting.place);
         let server = if self.is_sentinel { "Sentinel" } else { "Redis" };
-        Ok(Login::Refused(format!("the client cannot log in to {server}: {why} ({place}); set {keys} under `clients:` in the config file")))
+        let computed = self.server.config.unknown("requirepass").filter(|_| settings.contains(&"requirepass"));
+        let problem = computed.map_or_else(
+            || format!("the client cannot log in to {server}: {why} ({place})"),
+            |unknown| format!("{server} asks for a password that its start decides on: {} ({})", unknown.why, unknown.place),
+        );
+        Ok(Login::Refused(format!("{problem}; set {keys} under `clients:` in the config file")))
     }
 
     async fn attempt(

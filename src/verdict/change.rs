@@ -220,6 +220,8 @@ impl Seen {
         let was_hidden = matches!(before, Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts)));
         match turn {
             _ if self.accepted => Turn::Accepted,
+            // Whether the old Redis saves before a force-deleted pod is replaced is a race.
+            Turn::Worse if self.is(Event::PodForceDeleted) && self.errors.is_empty() && self.observed == ["pods-overlap"] => Turn::AsBad,
             _ if self.errors.is_empty() => turn,
             _ if has_new_error && !was_hidden => Turn::Worse,
             Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,

@@ -167,10 +167,10 @@ impl Verdict {
         told.map(|(word, guarantees)| format!("{word}: {}", ids(guarantees))).collect::<Vec<_>>().join("; ")
     }
 
-    /// The first line of the first `untested` finding.
+    /// What the first `untested` finding is about. The finding itself says why.
     fn untested(&self) -> Option<String> {
         let first = self.findings().into_iter().find(|reported| reported.finding.severity == Severity::Untested)?;
-        Some(first.finding.text.chars().take_while(|letter| !letter.is_control()).collect())
+        Some(first.finding.text.split(": ").next()?.chars().take_while(|letter| !letter.is_control()).collect())
     }
 
     /// `words` followed by the names of the matching events; `None` if there are none.
@@ -412,7 +412,7 @@ mod tests {
         for (events, exit, reason) in [
             (vec![kept(), untried()], Exit::Conformant, "no acknowledged write is lost; not tried: failover"),
             (vec![kept().losing_in_flight(Some("replication"))], Exit::Conformant, "the last writes are lost at pod-deleted"),
-            (vec![untried()], Exit::Undecided, "was not tested: no power over nodes"),
+            (vec![untried()], Exit::Undecided, "nothing could be tried; StatefulSet shop/redis was not tested"),
             (vec![kept(), Survival { redis: "Pod a/b".into(), ..untried() }], Exit::Undecided, "Pod a/b was not tested"),
             (vec![untried().with("crash", Severity::Error, "It crashes.")], Exit::Violated, "1 error (crash)"),
         ] {

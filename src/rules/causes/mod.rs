@@ -1,5 +1,6 @@
 //! The registry of rules. Each has one file.
 
+mod acl_blocks_transaction_replay;
 mod append_only_file_ignored;
 mod append_only_ignores_snapshot;
 mod clients_cannot_connect;
@@ -79,6 +80,7 @@ pub(super) const RULES: &[Rule] = &[
     grace_period_too_short::RULE,
     pods_overlap::RULE,
     data_file_removed::RULE,
+    acl_blocks_transaction_replay::RULE,
     snapshot_only::RULE,
     container_does_not_start::RULE,
     protected_mode::RULE,

@@ -123,3 +123,13 @@ fn an_upgrade_is_compared_with_a_restart_of_the_base(
     changes.add_upgrade("k8s", &before, &upgrade);
     assert_eq!(changes.changes[0].turn, turn);
 }
+
+#[rstest]
+#[case::a_race(Event::PodForceDeleted, "pods-overlap", Exit::Conformant)]
+#[case::another_cause(Event::PodForceDeleted, "data-on-no-volume", Exit::Violated)]
+#[case::another_event(Event::Rollout, "pods-overlap", Exit::Violated)]
+fn losing_the_race_with_the_last_snapshot_is_not_worse(#[case] event: Event, #[case] id: &str, #[case] exit: Exit) {
+    let before = Verdict::of_events([Survival::sample(event, Fate::Keeps, None)]);
+    let after = Verdict::of_events([Survival::sample(event, Fate::Loses, None).with(id, Severity::Warning, "It is lost.")]);
+    assert_eq!(compared(&before, &after).exit(false).exit, exit);
+}

@@ -1,0 +1,21 @@
+//! Redis drops the transactions in its append-only file, because the default user may not run them.
+
+use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+
+pub(super) const RULE: Rule = Rule {
+    id: "acl-blocks-transaction-replay",
+    explanation: "Redis checks the transactions in its append-only file against the ACL of the default user, and drops those that it \
+        forbids. Scripts and consumer groups are stored as transactions too.",
+    fix: "Give the default user all permissions and keep it disabled: `user default off ~* &* +@all`.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.restarted_shard()?;
+    let line = logs::find(context.new_log()?, &["AOF-loading-client: '-NOPERM"])?;
+    let place = context.facts.mention(context.server(), &["user default"]).or_else(|| context.setting("aclfile"));
+    let mut explanation = context.explain("the default user may not run the transactions in the append-only file, so Redis skipped them");
+    explanation.evidence.push(line.to_owned());
+    Some(explanation.at(place))
+}
