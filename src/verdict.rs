@@ -11,6 +11,7 @@ pub mod history;
 mod limits;
 mod mutation;
 pub mod survival;
+mod untested;
 
 use crate::{manifest::Place, target::Capability};
 pub(crate) use blocked::BLOCKED;

@@ -182,7 +182,7 @@ fn a_chart_is_rendered_by_helm_with_the_given_values() {
     let rendered =
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json")).expect("a file");
     let chart =
-        folder(&[("Chart.yaml", "apiVersion: v2\nname: bus\nversion: 0.1.0\n"), ("all.rendered", &rendered), ("my-values", "right\n")]);
+        folder(&[("Chart.yaml", "apiVersion: v2\nname: bus\nversion: 0.1.0\n"), ("all.rendered", &rendered), ("my-values", "right: 1\n")]);
     fs::create_dir(chart.path().join("templates")).expect("a folder");
     fs::write(chart.path().join("templates/all.yaml"), "{{ .Values.all }}\n").expect("written");
     let programs = folder(&[("helm", HELM)]);

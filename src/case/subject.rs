@@ -2,7 +2,7 @@
 
 use crate::{
     config::Config,
-    manifest::{ManifestError, ManifestSet, Object, Place, Roles, compose, neighbourhood, roles::ContainerId},
+    manifest::{ManifestError, ManifestSet, Object, Place, Releases, Roles, compose, neighbourhood, roles::ContainerId},
     spec::System,
     target::WithoutProgram,
     verdict::Cause,
@@ -10,7 +10,7 @@ use crate::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError},
+    sync::{Arc, OnceLock, PoisonError},
 };
 use tokio::sync::{Mutex, OnceCell};
 
@@ -59,6 +59,7 @@ pub struct Subject {
     old: Option<OldManifests>,
     supplied: OnceCell<Rendered>,
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
+    releases: OnceLock<Releases>,
     remarks: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<Crash>>,
     weight: OnceCell<usize>,
@@ -87,6 +88,7 @@ impl Subject {
             old,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
+            releases: OnceLock::new(),
             remarks: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
             weight: OnceCell::new(),
@@ -220,6 +222,11 @@ impl Subject {
         Some(Variant::Overlay(folder, project.map(Arc::new).map_err(Arc::new)))
     }
 
+    /// What became of the releases of the system's manifests, once they are rendered.
+    pub(crate) fn releases(&self) -> Option<&Releases> {
+        self.releases.get()
+    }
+
     /// A set given by its path.
     pub async fn render(&self, path: &Path) -> Rendered {
         // Held while rendering: scenarios that want the same set wait for the one that renders it.
@@ -227,7 +234,12 @@ impl Subject {
         if let Some(known) = rendered.get(path) {
             return known.clone();
         }
-        let set = ManifestSet::load(path).await.map(Arc::new).map_err(Arc::new);
+        let set = Box::pin(ManifestSet::load_with_releases(path)).await.map_err(Arc::new).map(|(set, releases)| {
+            if path == self.system.manifests {
+                self.releases.get_or_init(|| releases);
+            }
+            Arc::new(set)
+        });
         rendered.insert(path.to_path_buf(), set.clone());
         set
     }

@@ -18,7 +18,8 @@ pub(super) fn home(spare: &Path) -> Result<PathBuf, Problem> {
     if is_checkout(Path::new("")) {
         return Ok(PathBuf::new());
     }
-    for (name, content) in EMBEDDED {
+    let is_filled = is_checkout(spare);
+    for (name, content) in EMBEDDED.iter().filter(|_| !is_filled) {
         let path = spare.join(name);
         let folder = path.parent().unwrap_or(spare);
         fs::create_dir_all(folder)

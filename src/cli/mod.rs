@@ -1,5 +1,6 @@
 //! Parses the command line and chooses the exit code; it decides nothing about guarantees.
 
+mod charts;
 mod clean;
 mod completions;
 mod demo;

@@ -76,6 +76,9 @@ impl Session {
             {
                 return Err(anyhow::Error::new(error).into());
             }
+            if let Some(releases) = subject.releases() {
+                releases.teach_secrets(self.runner.store.redactor());
+            }
             if let Some(Err(error)) = self.wait_for(subject.old()) {
                 return Err(anyhow::Error::new(error).context("the manifests of --from cannot be read").into());
             }

@@ -115,7 +115,9 @@ impl Verify {
         let config = arguments.config()?;
         let names = self.what.names(&config)?;
         match &self.from {
-            Some(old) if !old.exists() => return Err(Problem::usage(format!("--from: {} does not exist", old.display()))),
+            Some(old) if !old.exists() && !self.what.is_chart(&old.to_string_lossy()) => {
+                return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
+            }
             Some(_) if names.len() > 1 => return Err(Problem::usage("--from needs exactly one path to upgrade to")),
             None if self.events.iter().chain(&self.required).any(|event| *event == Event::Upgrade) => {
                 return Err(Problem::usage("the event upgrade needs the manifests that run before it: add --from OLD"));
@@ -152,6 +154,9 @@ impl Verify {
         let cases = [asked, session.wait_for(Case::applicable(others))].concat();
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
+        for subject in &session.subjects {
+            verdict.add_untested(&subject.system.name, subject.releases().map_or(&[], |releases| &releases.untested));
+        }
         verdict.remarks.extend(crowded(&verdict));
         let took = session.finish();
         let mut run = session.run(&what, arguments.config.as_deref(), took, verdict);

@@ -2,6 +2,7 @@
 
 use super::{
     Problem,
+    charts::ChartFlags,
     home::{home, near},
     target::Place,
 };
@@ -24,7 +25,7 @@ const EVIDENCE: &str = ".redis-conformance/evidence";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct What {
-    /// Manifests to test: a file, a folder, a kustomization, a Helm chart, a Docker Compose file or `-` for standard input. Or a system: mcp, agentsmith, aikernel or one from the config file.
+    /// Manifests to test: a file, a folder, a kustomization, a Helm chart (also oci://… or REPO/CHART), a Docker Compose file or `-` for standard input. Or a system: mcp, agentsmith, aikernel or one from the config file.
     #[arg(value_name = "SYSTEM|PATH", value_parser = given::<String>)]
     names: Vec<String>,
 
@@ -43,6 +44,9 @@ pub(super) struct What {
     /// Values for Helm charts, as for `helm template --values`. Can be repeated.
     #[arg(long, value_name = "FILE")]
     values: Vec<PathBuf>,
+
+    #[command(flatten)]
+    pub(super) charts: ChartFlags,
 
     #[command(flatten)]
     pub(super) place: Place,
@@ -103,9 +107,14 @@ impl What {
         named.filter(|path| path.exists())
     }
 
-    /// Makes `--values` apply to every chart that is read afterwards.
-    pub(super) fn apply_values(&self) {
-        manifest::take_values(&self.values);
+    /// Makes `--values` and the other flags for charts apply to every chart that is read afterwards.
+    pub(super) fn apply_values(&self, config: &Config) {
+        self.charts.options(&self.values, &self.with, config).apply();
+    }
+
+    /// Whether a name is a chart that Helm fetches.
+    pub(super) fn is_chart(&self, name: &str) -> bool {
+        manifest::is_chart_reference(name, self.charts.chart_version.is_some())
     }
 
     /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
@@ -125,7 +134,16 @@ impl What {
             files.into_iter().chain([folder.join("template/k8s")])
         });
         let beside = beside.chain(self.manifests.as_deref().and_then(crate::monitoring::Dashboard::file_near));
-        trees.chain(beside.filter(|path| path.exists())).chain(self.with.iter().chain(&self.values).cloned()).collect()
+        // Releases name charts and values elsewhere in the tree.
+        let elsewhere = self.manifests().flat_map(|path| {
+            let home = manifest::normal(&manifest::home(&path));
+            manifest::sources(&path).into_iter().filter(move |source| !source.starts_with(&home))
+        });
+        trees
+            .chain(elsewhere.filter(|path| path.exists()))
+            .chain(beside.filter(|path| path.exists()))
+            .chain(self.with.iter().chain(&self.values).cloned())
+            .collect()
     }
 
     /// The same with another name.
@@ -180,8 +198,13 @@ impl What {
 
     /// The arguments beside the names by which `verify` comes to the same verdict.
     pub(super) fn options(&self, config: Option<&Path>) -> Vec<String> {
+        self.options_with(config, false)
+    }
+
+    /// The same; without secrets if they are shown.
+    pub(super) fn options_with(&self, config: Option<&Path>, are_shown: bool) -> Vec<String> {
         let jobs = self.jobs.iter().flat_map(|jobs| ["--jobs".to_owned(), jobs.to_string()]);
-        self.chosen_by(config).into_iter().chain(self.limited_by()).chain(jobs).collect()
+        self.paths_and_place(config).into_iter().chain(self.charts.arguments(are_shown)).chain(self.limited_by()).chain(jobs).collect()
     }
 
     /// The arguments that choose some guarantees.
@@ -205,6 +228,10 @@ impl What {
 
     /// The arguments beside the systems that somebody needs who wants to try again.
     pub(super) fn chosen_by(&self, config: Option<&Path>) -> Vec<String> {
+        self.paths_and_place(config).into_iter().chain(self.charts.arguments(true)).collect()
+    }
+
+    fn paths_and_place(&self, config: Option<&Path>) -> Vec<String> {
         let manifests = self.manifests.iter().map(|path| ("--manifests", path.as_path()));
         let with = self.with.iter().map(|path| ("--with", path.as_path()));
         let values = self.values.iter().map(|path| ("--values", path.as_path()));
@@ -225,7 +252,7 @@ impl What {
             let known = known.join(", ");
             return Err(Problem::usage(format!("nothing to test: name a path to manifests or a system ({known})")));
         }
-        for name in &names {
+        for name in names.iter().filter(|name| !is_missing(Path::new(name)) || !self.is_chart(name)) {
             let is_path = !is_missing(Path::new(name)) || name.contains('/') || name.starts_with('.');
             if !known.contains(&name.as_str()) && !is_path {
                 let near = near(name, known.iter().copied());
@@ -248,7 +275,7 @@ impl What {
             if !known.contains(&name.as_str()) {
                 return Err(Problem::usage(format!("--manifests needs a system, but {name} is a path; leave one of them out")));
             }
-            if is_missing(manifests) {
+            if is_missing(manifests) && !self.is_chart(&manifests.to_string_lossy()) {
                 return Err(Problem::usage(format!("--manifests: {} does not exist", manifests.display())));
             }
         }
@@ -264,7 +291,7 @@ impl What {
     /// A problem with a feature, or a guarantee that no document has.
     pub(super) fn subjects(&self, config: &Config, spare: &Path) -> Result<Vec<Arc<Subject>>, Problem> {
         let names = self.names(config)?;
-        self.apply_values();
+        self.apply_values(config);
         let home = home(spare)?;
         let systems: Vec<System> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
         let ids: Vec<&str> = systems

@@ -115,6 +115,13 @@ impl Concern {
     }
 }
 
+/// Whether a file, or one below a folder, says something about a Redis server.
+pub(super) fn has_redis_below(path: &Path) -> bool {
+    let files = files::walk(&Path::new(".").join(path)).map_or_else(|_| vec![path.to_owned()], |tree| tree.files);
+    let (top, is_archive) = (path.with_file_name(""), path.extension().is_some_and(|extension| extension == "tgz"));
+    is_archive || files.iter().any(|file| !Concern::of(&top, files::normal(file).strip_prefix(&top).unwrap_or(file)).is_empty())
+}
+
 fn is_of_redis(object: &Object) -> bool {
     let mut texts = Vec::new();
     every_text(&object.json["data"], &mut texts);
@@ -140,7 +147,7 @@ fn release(object: &Object) -> Vec<String> {
 }
 
 /// The values below keys such as `redis:`, and the entries that name a Redis chart.
-fn below_redis(value: &Value) -> Vec<String> {
+pub(super) fn below_redis(value: &Value) -> Vec<String> {
     match value {
         Value::Object(fields)
             if ["chart", "name"].iter().any(|key| fields.get(*key).and_then(Value::as_str).is_some_and(is_chart_or_value)) =>

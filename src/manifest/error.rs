@@ -85,6 +85,14 @@ pub enum ManifestError {
         /// The chart's folder.
         chart: PathBuf,
     },
+    /// A chart that cannot be pulled or rendered with the given values. Nothing is known of its Redis.
+    #[error("{place}: {words}")]
+    Release {
+        /// The chart, or the line that names it.
+        place: Place,
+        /// Why, and the remedy.
+        words: String,
+    },
     /// A folder with more than one kustomization that nothing in it refers to.
     #[error("{path} holds several kustomizations: name one of {names}", path = .path.display(), names = listed(.candidates))]
     Several {
@@ -107,18 +115,18 @@ pub enum ManifestError {
         /// The kustomization's folder.
         path: PathBuf,
     },
-    /// The kustomization, or the chart, does not build: a finding about the set, not about us.
+    /// The kustomization does not build: a finding about the set, not about us.
     #[error("{path} does not build: {words}", path = .path.display())]
     Kustomize {
-        /// The kustomization file, or `Chart.yaml`.
+        /// The kustomization file.
         path: PathBuf,
-        /// The words of kustomize or helm, without secrets.
+        /// The words of kustomize, without secrets.
         words: String,
     },
 }
 
 impl ManifestError {
-    /// Whether kustomize, helm or kubectl refuses what is written, which breaks the promises of the set. Otherwise nothing is known of them: the
+    /// Whether kustomize or kubectl refuses what is written, which breaks the promises of the set. Otherwise nothing is known of them: the
     /// input cannot be read, or this machine lacks a program.
     #[must_use]
     pub fn is_a_finding(&self) -> bool {
@@ -134,6 +142,7 @@ impl ManifestError {
             | Self::NotAnObject { place, .. }
             | Self::Compose { place, .. }
             | Self::Outside { place, .. }
+            | Self::Release { place, .. }
             | Self::Chart { place, .. } => place.clone(),
             Self::Missing { path }
             | Self::Unreadable { path, .. }

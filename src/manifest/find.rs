@@ -6,8 +6,13 @@ use super::{
     files::{self, Tree},
     kustomization::{Kustomization, home},
     load::{kustomizations, rendered_charts},
+    release::{chart_of_values, helmfiles_in, is_helmfile, may_declare},
+    untested,
 };
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 /// A set that `ManifestSet::load` can read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,8 +26,8 @@ pub struct Found {
 /// A kustomization in a folder of such a name is only for others to build on.
 const BASES: [&str; 4] = ["base", "bases", "common", "components"];
 
-/// The kustomizations except for bases, the charts, the Docker Compose files, and the folders with a Redis in a file of their own.
-/// Those of the first two kinds may turn out to have none.
+/// The kustomizations except for bases, the charts and their environments, the Docker Compose files, and the folders with a Redis or a
+/// release in a file of their own. Kustomizations, charts and releases may turn out to have none.
 ///
 /// # Errors
 /// A folder or a kustomization cannot be read.
@@ -40,27 +45,41 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
     }
     let charts = rendered_charts(&Tree { kustomizations: inflating, charts: tree.charts.clone(), files: Vec::new() })?;
     all.extend(charts.iter().map(|path| Found { path: path.clone(), home: path.clone() }));
+    let environments =
+        tree.files.iter().filter(|file| chart_of_values(file).is_some_and(|chart| charts.iter().any(|known| known == chart)));
+    all.extend(environments.map(|path| Found { path: path.clone(), home: path.clone() }));
     let is_owned = |file: &Path| {
         referred.contains(&files::normal(file)) || files::is_kustomization_file(file) || charts.iter().any(|chart| file.starts_with(chart))
     };
     let mut plain: Vec<PathBuf> = Vec::new();
-    for file in tree.files.iter().filter(|file| !is_owned(file)) {
+    let mut declaring: Vec<PathBuf> = helmfiles_in(top, &tree.files);
+    for file in tree.files.iter().filter(|file| !is_owned(file) && !is_helmfile(file)) {
         // A file that cannot be read is told where it is tested.
-        let Some(text) = files::read_text(file).ok().filter(|text| mentions_redis(text)) else { continue };
+        let Some(text) = files::read_text(file).ok().filter(|text| mentions_redis(text) || may_declare(text) || text.contains("6379"))
+        else {
+            continue;
+        };
         let folder = file.parent().unwrap_or(top);
         let is_alone = folder != top
             && !tree.kustomizations.iter().chain(&charts).any(|other| other.starts_with(folder))
             && !referred.range(files::normal(folder)..).next().is_some_and(|other| other.starts_with(files::normal(folder)));
-        let has_redis = || ManifestSet::parse(&text, file).map_or(text.contains("kind:"), |set| !Roles::of(&set).redis.is_empty());
+        let has_redis = || {
+            ManifestSet::parse(&text, file).map_or(text.contains("kind:") && mentions_redis(&text), |set| {
+                !Roles::of(&set).redis.is_empty() || !untested::of(&set).is_empty()
+            })
+        };
         // Docker Compose reads it with the file beside it.
         let is_override = file.file_stem().is_some_and(|name| name.to_string_lossy().ends_with(".override"));
         match is_compose(&text) {
-            true if is_override => {}
+            true if is_override || !mentions_redis(&text) => {}
             true => plain.push(file.clone()),
             false if has_redis() => plain.push(if is_alone { folder.to_owned() } else { file.clone() }),
+            false if may_declare(&text) => declaring.push(if is_alone { folder.to_owned() } else { file.clone() }),
             false => {}
         }
     }
+    let with_redis: BTreeSet<PathBuf> = plain.iter().cloned().collect();
+    plain.append(&mut declaring);
     plain.sort();
     // A folder comes with all below it, except for hidden folders and Compose files.
     let folders = plain.clone();
@@ -71,7 +90,10 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
     plain.dedup();
     plain.retain(|path| !folders.iter().any(|above| is_within(path, above)));
     // They name objects and files that may lie anywhere.
-    all.extend(plain.into_iter().map(|path| Found { home: top.to_owned(), path }));
+    let home = |path: &PathBuf| {
+        if with_redis.range(path.clone()..).next().is_some_and(|below| below.starts_with(path)) { top.to_owned() } else { path.clone() }
+    };
+    all.extend(plain.into_iter().map(|path| Found { home: home(&path), path }));
     all.sort();
     Ok(all)
 }

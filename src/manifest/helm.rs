@@ -1,30 +1,11 @@
-//! Lets helm render charts, and reads what it prints: which template an object is from, and where its manifests begin.
+//! Reads what Helm prints: which template an object is from, and where its manifests begin.
 
-use super::{ManifestError, ManifestSet, Object, Place, files, program, quoted::Quoted, yaml};
+use super::{ManifestError, Object, Place, files};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap},
-    ffi::OsString,
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    path::Path,
 };
-
-/// The files of `--values`, which hold for every chart of the run.
-static VALUES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
-
-/// Takes the files that replace values of the charts that are rendered from now on.
-pub fn take_values(files: &[PathBuf]) {
-    *VALUES.lock().unwrap_or_else(PoisonError::into_inner) = files.to_vec();
-}
-
-fn given_values() -> Vec<PathBuf> {
-    VALUES.lock().unwrap_or_else(PoisonError::into_inner).clone()
-}
-
-/// The files from which a chart takes its values.
-pub(super) fn values_files(chart: &Path) -> Vec<PathBuf> {
-    std::iter::once(chart.join("values.yaml")).chain(given_values()).collect()
-}
 
 /// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
 pub(super) fn first_template(chart: &Path) -> Result<Option<Place>, ManifestError> {
@@ -41,88 +22,55 @@ pub(super) fn first_template(chart: &Path) -> Result<Option<Place>, ManifestErro
     Ok(None)
 }
 
-/// The objects of a chart, installed under its own name.
-pub(super) async fn render(chart: &Path) -> Result<ManifestSet, ManifestError> {
-    let about = chart.join("Chart.yaml");
-    let place = first_template(chart)?.unwrap_or_else(|| Place::of_file(files::normal(&about)));
-    let missing = |_| ManifestError::Chart { place: place.clone(), chart: files::normal(chart) };
-    let helm = which::which("helm").map_err(missing)?;
-    let described = yaml::embedded(&files::read_text(&about)?).unwrap_or_default();
-    let name = described["name"].as_str().unwrap_or("release-name");
-    let mut arguments: Vec<OsString> = vec!["template".into(), name.into(), chart.into()];
-    arguments.extend(given_values().into_iter().flat_map(|file| [OsString::from("--values"), OsString::from(file)]));
-    let refused = |words: &str| {
-        let words = Quoted::by_values(values_files(chart).iter().map(PathBuf::as_path)).told(words);
-        ManifestError::Kustomize { path: files::normal(&about), words }
-    };
-    let output = program::run(&helm, &arguments).await?.map_err(|words| refused(&words))?;
-    let mut set = ManifestSet::default();
-    set.read_in(&output.text, &about).map_err(|error| match error {
-        ManifestError::NotYaml { place, words } | ManifestError::NotAnObject { place, words } => {
-            refused(&format!("line {} of what `helm template` prints: {words}", place.line))
-        }
-        other => other,
-    })?;
-    let mut sources = Sources::of(chart, &output.text);
-    for object in &mut set.objects {
-        sources.place(object);
-    }
-    for (place, _) in &mut set.remarks {
-        *place = sources.find(place.line).unwrap_or_else(|| Place::of_file(files::normal(&about)));
-    }
-    Ok(set)
-}
-
 /// Finds where a line of rendered text was written.
-struct Sources<'t> {
-    chart: &'t Path,
+pub(super) struct Sources<'t> {
     lines: Vec<&'t str>,
     /// The line of each comment `# Source: chart/templates/redis.yaml`, with the path below the chart.
     named: BTreeMap<u64, &'t str>,
-    templates: HashMap<PathBuf, Template>,
+    templates: HashMap<&'t str, (Place, Template)>,
 }
 
 /// Lines of a template by their text and by their key; `None` where there are several.
 type Template = HashMap<String, Option<Place>>;
 
 impl<'t> Sources<'t> {
-    fn of(chart: &'t Path, text: &'t str) -> Self {
+    /// `file` gives the location and text of a file of the chart.
+    pub(super) fn of(text: &'t str, file: impl Fn(&Path) -> Option<(Place, String)>) -> Self {
         let lines: Vec<&str> = text.lines().collect();
         let source = |line: &&'t str| Some(line.strip_prefix("# Source: ")?.split_once('/')?.1);
-        let named = (1..).zip(&lines).filter_map(|(number, line)| Some((number, source(line)?))).collect();
-        Self { chart, lines, named, templates: HashMap::new() }
+        let named: BTreeMap<_, _> = (1..).zip(&lines).filter_map(|(number, line)| Some((number, source(line)?))).collect();
+        let template = |name: &&'t str| file(Path::new(name)).map(|(place, text)| (*name, (place.clone(), lines_of(&place, &text))));
+        Self { lines, templates: named.values().filter_map(template).collect(), named }
     }
 
     /// Places an object and its fields in their template. A field that stands on no line of its own there is left to the one above it.
-    fn place(&mut self, object: &mut Object) {
+    pub(super) fn place(&self, object: &mut Object) {
         let places = std::mem::take(&mut object.places);
         object.places = places.into_iter().filter_map(|(pointer, place)| Some((pointer, self.find(place.line)?))).collect();
-        let template = self.template(object.place.line);
-        object.place = self.find(object.place.line).unwrap_or_else(|| Place::of_file(template));
+        object.place = self.line(object.place.line);
     }
 
-    /// The template from which a line came, else the chart.
-    fn template(&self, line: u64) -> PathBuf {
-        let named = self.named.range(..=line).next_back().map(|(_, way)| self.chart.join(way));
-        files::normal(&named.filter(|path| path.is_file()).unwrap_or_else(|| self.chart.join("Chart.yaml")))
+    /// Where a line was written, or else its template.
+    pub(super) fn line(&self, line: u64) -> Place {
+        self.find(line).or_else(|| Some(self.template(line)?.0.clone())).unwrap_or_default()
     }
 
-    fn find(&mut self, line: u64) -> Option<Place> {
-        let path = self.template(line);
-        let template = self.templates.entry(path).or_insert_with_key(|path| lines_of(path));
+    fn template(&self, line: u64) -> Option<&(Place, Template)> {
+        self.templates.get(self.named.range(..=line).next_back()?.1)
+    }
+
+    fn find(&self, line: u64) -> Option<Place> {
+        let template = &self.template(line)?.1;
         let text = self.lines.get(usize::try_from(line).ok()?.checked_sub(1)?)?.trim();
         template.get(text).or_else(|| template.get(key(text)?))?.clone()
     }
 }
 
-fn lines_of(path: &Path) -> Template {
+fn lines_of(file: &Place, text: &str) -> Template {
     let mut template = Template::new();
-    let file = Arc::new(path.to_owned());
-    // It was there a moment ago; without its text the file alone is named.
-    let text = files::read_text(path).unwrap_or_default();
     for (line, text) in (1..).zip(text.lines()) {
         let bare = text.trim();
-        let place = Place { file: file.clone(), line, column: (text.len() - text.trim_start().len()) as u64 + 1 };
+        let place = Place { line, column: (text.len() - text.trim_start().len()) as u64 + 1, ..file.clone() };
         for words in [Some(bare), key(bare).filter(|key| *key != bare)].into_iter().flatten() {
             template.entry(words.to_owned()).and_modify(|place| *place = None).or_insert_with(|| Some(place.clone()));
         }
@@ -162,6 +110,7 @@ pub(super) fn without_report(text: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::ManifestSet;
 
     const TEMPLATE: &str = "apiVersion: apps/v1
 kind: Deployment
@@ -194,12 +143,9 @@ spec:
 
     #[test]
     fn fields_are_placed_in_their_template() {
-        let chart = tempfile::tempdir().expect("a folder");
-        std::fs::create_dir(chart.path().join("templates")).expect("a folder");
-        std::fs::write(chart.path().join("templates/redis.yaml"), TEMPLATE).expect("written");
         let mut set = ManifestSet::parse(RENDERED, "rendered.yaml").expect("manifests");
-        Sources::of(chart.path(), RENDERED).place(&mut set.objects[0]);
-        let at = |pointer: &str| set.objects[0].place_of(pointer).to_string().replace(&format!("{}/", chart.path().display()), "");
+        Sources::of(RENDERED, |name| Some((Place::of_file(name), TEMPLATE.into()))).place(&mut set.objects[0]);
+        let at = |pointer: &str| set.objects[0].place_of(pointer).to_string();
         assert_eq!(at(""), "templates/redis.yaml:1:1");
         assert_eq!(at("/spec/replicas"), "templates/redis.yaml:6:3");
         assert_eq!(at("/spec/template/spec/containers/0/image"), "templates/redis.yaml:12:11");

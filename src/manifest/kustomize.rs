@@ -1,7 +1,7 @@
 //! Lets kustomize render a kustomization, and keeps its words when it refuses; it interprets nothing.
 
 use super::{
-    ManifestError, files,
+    ManifestError, ManifestSet, files,
     json::list,
     kustomization::Kustomization,
     program::{self, Output},
@@ -9,19 +9,31 @@ use super::{
 };
 use serde_json::json;
 use std::{
+    collections::BTreeMap,
+    fs,
     hash::{BuildHasher, Hasher, RandomState},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
+/// The file that takes the place of `helmCharts` in the copy of a kustomization.
+pub(super) const RENDERED_CHARTS: &str = "helm-charts.rendered.yaml";
+
 /// Renders a folder, through a throw-away kustomization outside the user's tree that asks for each object's origin. Origins are relative to the
-/// folder that comes with the output.
-pub(super) async fn render(folder: &Path) -> Result<(Output, PathBuf), ManifestError> {
+/// folder that comes with the output. `charts` has the objects of each kustomization's `helmCharts`, by its absolute folder.
+pub(super) async fn render(folder: &Path, charts: &BTreeMap<PathBuf, ManifestSet>) -> Result<(Output, PathBuf), ManifestError> {
     let program = Program::find().ok_or_else(|| ManifestError::NoKustomize { path: folder.to_owned() })?;
-    Kustomization::check_references(folder)?;
     let unreadable = |cause| ManifestError::Unreadable { path: folder.to_owned(), cause };
     let target = folder.canonicalize().map_err(unreadable)?;
     let wrapper = Wrapper::around(&target).map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
+    if !charts.is_empty() {
+        let inner = wrapper.copy(&target, charts).map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
+        let refused = |words: String| ManifestError::Kustomize {
+            path: files::kustomization_in(folder).unwrap_or_else(|| folder.to_owned()),
+            words: Quoted::by_kustomize(folder).told(&words.replace(&*wrapper.folder.to_string_lossy(), "")),
+        };
+        return Ok((program.run(&inner).await?.map_err(refused)?, Path::new("/").join(inner.file_name().unwrap_or_default())));
+    }
     match program.run(&wrapper.folder).await? {
         Ok(output) => Ok((output, wrapper.folder.clone())),
         // Once more without the wrapper: the words are then those that the user would get.
@@ -77,6 +89,32 @@ impl Wrapper {
         let content = json!({"buildMetadata": metadata, "resources": [resource.to_string_lossy()]});
         std::fs::write(wrapper.folder.join("kustomization.yaml"), content.to_string())?;
         Ok(wrapper)
+    }
+
+    /// Copies the files of the kustomizations here, under their absolute paths and with their charts rendered. Returns the folder to build.
+    fn copy(&self, target: &Path, charts: &BTreeMap<PathBuf, ManifestSet>) -> std::io::Result<PathBuf> {
+        let below = |path: &Path| self.folder.join(path.strip_prefix("/").unwrap_or(path));
+        let write = |path: &Path, content: Vec<u8>| {
+            fs::create_dir_all(below(path).with_file_name("")).and_then(|()| fs::write(below(path), content))
+        };
+        for kustomization in Kustomization::read_all(target).map_err(std::io::Error::other)? {
+            kustomization.references().iter().filter(|path| path.is_file()).try_for_each(|file| write(file, fs::read(file)?))?;
+            let mut json = kustomization.object.json.clone();
+            if let Some((set, fields)) = charts.get(&kustomization.folder).zip(json.as_object_mut()) {
+                fields.retain(|field, _| !field.starts_with("helm"));
+                let rendered = (!set.objects.is_empty()).then(|| json!(RENDERED_CHARTS));
+                fields.insert("resources".into(), list(&kustomization.object.json, "/resources").iter().cloned().chain(rendered).collect());
+                write(&kustomization.folder.join(RENDERED_CHARTS), set.to_yaml().map_err(std::io::Error::other)?.into())?;
+            }
+            write(&kustomization.object.place.file, json.to_string().into())?;
+        }
+        let (inner, resource) = (Path::new("/.wrapper"), format!("..{}", target.display()));
+        write(
+            &inner.join("kustomization.yaml"),
+            json!({"buildMetadata": ["originAnnotations"], "resources": [resource]}).to_string().into(),
+        )?;
+        fs::remove_file(self.folder.join("kustomization.yaml"))?;
+        Ok(below(inner))
     }
 }
 

@@ -1,16 +1,20 @@
 //! From a path to a set: a file, a folder of files, or a kustomization.
 
 use super::{
-    ManifestError, ManifestSet, Place, compose,
+    ChartOptions, ManifestError, ManifestSet, Place, Releases, Untested, compose,
+    concern::has_redis_below,
     files::{self, Tree},
     helm,
     kustomization::Kustomization,
     kustomize,
     origin::{Naming, Origins},
     program::Output,
+    release::{Declared, Installs, Release, chart_of_values, declared, helmfiles_in, is_helmfile, of_kustomization},
+    untested,
 };
+use futures::future::BoxFuture;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -38,66 +42,170 @@ impl ManifestSet {
     /// # Errors
     /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`] tells the set's mistakes from the caller's.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
-        match Self::of_kubernetes(path).await {
-            Err(empty @ ManifestError::Empty { .. }) => compose::load(path).await?.ok_or(empty),
-            loaded => loaded,
-        }
+        Self::load_with_releases(path).await.map(|(set, _)| set)
     }
 
-    async fn of_kubernetes(path: &Path) -> Result<Self, ManifestError> {
-        let given = path.to_owned();
-        let plan = blocking(path, move || plan(&given)).await?;
-        let mut set = match plan.kustomization {
-            None => Self::default(),
-            Some(folder) => {
-                let (output, rendered_in) = kustomize::render(&folder).await?;
-                let given = path.to_owned();
-                blocking(path, move || from_rendered(&given, &folder, &output, &rendered_in)).await?
-            }
-        };
-        let mut refused = None;
-        for chart in &plan.charts {
-            match helm::render(chart).await {
-                Ok(mut rendered) => {
-                    set.objects.append(&mut rendered.objects);
-                    set.remarks.append(&mut rendered.remarks);
-                }
-                // A chart of something else must not stand in the way of the other manifests.
-                Err(error) => {
-                    set.remark(Place::of_file(files::normal(chart)), format!("this chart is left out: {error}"));
-                    refused.get_or_insert(error);
-                }
-            }
+    /// The same, with what became of its Helm releases.
+    pub(crate) async fn load_with_releases(path: &Path) -> Result<(Self, Releases), ManifestError> {
+        let mut loader = Loader::default();
+        let mut set = loader.read(path).await?;
+        loader.releases.untested.extend(untested::of(&set));
+        set.settle();
+        if !set.objects.is_empty() || !loader.releases.declared.is_empty() {
+            return Ok((set, loader.releases));
+        } else if let Some(error) = loader.refused {
+            return Err(error);
+        }
+        let why: Vec<String> = set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
+        let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
+        let set = compose::load(path).await?.ok_or(ManifestError::Empty { path: path.to_owned(), why })?;
+        Ok((set, Releases::default()))
+    }
+}
+
+#[derive(Default)]
+struct Loader {
+    releases: Releases,
+    /// Why the first chart that was left out cannot be rendered.
+    refused: Option<ManifestError>,
+    /// The paths that were read; an Application may name its own folder.
+    seen: BTreeSet<PathBuf>,
+}
+
+impl Loader {
+    /// The objects of a path, before they get their default namespace.
+    async fn read(&mut self, path: &Path) -> Result<ManifestSet, ManifestError> {
+        self.seen.insert(files::normal(path));
+        if let Some(release) = Release::named(path) {
+            return self.releases.install(&release).await.map_err(|words| ManifestError::Release { place: release.place(), words });
         }
         let given = path.to_owned();
-        blocking(path, move || {
-            let mut skipped: Vec<&PathBuf> = Vec::new();
-            for file in &plan.files {
-                let before = set.objects.len();
-                set.read_in(&files::read_text(file)?, &files::normal(file))?;
-                if set.objects.len() > before && *file != given && file.parent() != Some(&given) {
-                    skipped.push(file);
-                }
-            }
-            if let [first, more @ ..] = skipped.as_slice() {
-                let first = first.strip_prefix(&given).unwrap_or(first).display();
-                let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-                let words = format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`");
-                set.remark(Place::of_file(files::normal(&given)), words);
-            }
-            set.settle();
-            if set.objects.is_empty() {
-                if let Some(error) = refused {
-                    return Err(error);
-                }
-                let why: Vec<String> = set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
-                let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
-                return Err(ManifestError::Empty { path: given, why });
-            }
-            Ok(set)
-        })
-        .await
+        let Plan { kustomization, charts, files: plain } = blocking(path, move || plan(&given)).await?;
+        let (given, helmfiles) = (path.to_owned(), helmfiles_in(path, &plain));
+        let mut set = match kustomization {
+            Some(folder) => self.kustomize(path, folder).await?,
+            None => ManifestSet::default(),
+        };
+        let (plain, count) = (blocking(path, move || read_files(&given, &plain)).await?, set.objects.len());
+        set.append(plain);
+        let declared = declared(&set.objects, &helmfiles);
+        let mut installed = self.install(&declared, &mut set).await;
+        for chart in charts.iter().filter(|chart| !declared.iter().any(|declared| declared.paths().contains(&files::normal(chart)))) {
+            installed.append(self.chart(chart).await?);
+        }
+        let count = count.min(set.objects.len());
+        set.objects.splice(count..count, installed.objects);
+        set.remarks.append(&mut installed.remarks);
+        Ok(set)
     }
+
+    fn read_nested<'l>(&'l mut self, path: &'l Path) -> BoxFuture<'l, Result<ManifestSet, ManifestError>> {
+        Box::pin(self.read(path))
+    }
+
+    /// The objects of the declared releases. What they read in the tree leaves `set`.
+    async fn install(&mut self, declared: &[Declared], set: &mut ManifestSet) -> ManifestSet {
+        let entries = declared.iter().map(|declared| (declared.name.clone(), declared.subject(), declared.fingerprint(&set.objects)));
+        self.releases.declared.extend(entries);
+        let selected: Vec<&Declared> = declared.iter().filter(|declared| declared.is_selected()).collect();
+        let mut installed = self.releases.install_declared(&selected, &set.objects).await;
+        let of_charts = declared.iter().filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))));
+        let own_files: BTreeSet<&Path> = declared.iter().map(|declared| declared.place.file.as_path()).collect();
+        let mut used: BTreeSet<PathBuf> = of_charts.flat_map(Declared::paths).collect();
+        self.releases.used.extend(used.iter().cloned());
+        used.retain(|path| path.is_dir());
+        for declared in selected {
+            let Ok(installs @ Installs::Manifests(path, _)) = &declared.installs else { continue };
+            if self.seen.contains(path) || declared.place.file.starts_with(path) {
+                continue;
+            }
+            match self.read_nested(path).await {
+                Ok(mut manifests) => {
+                    installs.adopt(&mut manifests.objects);
+                    installed.append(manifests);
+                    used.insert(path.clone());
+                }
+                Err(error) => self.releases.leave_out(declared, &set.objects, &error.to_string(), &mut installed),
+            }
+        }
+        let is_used = |file: &Path| !own_files.contains(file) && file.ancestors().any(|above| used.contains(above));
+        set.objects.retain(|object| !is_used(&object.place.file));
+        set.remarks.retain(|(place, _)| {
+            !is_used(&place.file) && (own_files.contains(place.file.as_path()) || !self.releases.used.contains(&*place.file))
+        });
+        installed
+    }
+
+    /// The objects of a chart that no file declares. One that cannot be rendered does not stand in the way of other manifests.
+    async fn chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
+        let release = Release::of_folder(chart);
+        let words = match self.releases.install(&release).await {
+            Ok(mut set) => {
+                let unused: Vec<_> = files::walk(chart)?.files.into_iter().filter(|file| chart_of_values(file) == Some(chart)).collect();
+                if let Some(file) = unused.first().filter(|_| !ChartOptions::has_values()) {
+                    set.remark(Place::of_file(files::normal(file)), "the chart ran with its default values; name this file to test it");
+                }
+                return Ok(set);
+            }
+            Err(words) => words,
+        };
+        let (place, subject) = (release.place(), format!("chart {}", files::normal(chart).display()));
+        let error = match helm::first_template(chart)?.filter(|_| which::which("helm").is_err()) {
+            Some(place) => ManifestError::Chart { place, chart: files::normal(chart) },
+            None => ManifestError::Release { place: place.clone(), words: words.clone() },
+        };
+        let mut set = ManifestSet::default();
+        set.remark(Place::of_file(files::normal(chart)), format!("this chart is left out: {error}"));
+        let untested = || Untested { subject, place, fingerprint: words.clone(), reason: words };
+        self.releases.untested.extend(has_redis_below(chart).then(untested));
+        self.refused.get_or_insert(error);
+        Ok(set)
+    }
+
+    async fn kustomize(&mut self, given: &Path, folder: PathBuf) -> Result<ManifestSet, ManifestError> {
+        let (mut charts, mut remarks, mut failed) = (BTreeMap::new(), Vec::new(), None);
+        Kustomization::check_references(&folder)?;
+        for kustomization in
+            Kustomization::read_all(&folder)?.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some())
+        {
+            let (declared, known) = (of_kustomization(kustomization), self.releases.untested.len());
+            let mut set = self.releases.install_declared(&declared.iter().collect::<Vec<_>>(), &[]).await;
+            let untested = self.releases.untested.get(known).map(|untested| (untested.place.clone(), untested.reason.clone()));
+            let left_out = set.remarks.iter().find(|(place, _)| place.file == kustomization.object.place.file).cloned();
+            failed = failed.or(untested).or(left_out);
+            remarks.append(&mut set.remarks);
+            let whole = Path::new(".").join(&kustomization.folder).canonicalize();
+            charts.insert(whole.map_err(|cause| ManifestError::Unreadable { path: folder.clone(), cause })?, set);
+        }
+        let failed = failed.map(|(place, words)| ManifestError::Release { place, words });
+        // A patch for a chart that is missing fails too.
+        let (output, rendered_in) = match kustomize::render(&folder, &charts).await {
+            Ok(rendered) => rendered,
+            Err(error) => return Err(failed.unwrap_or(error)),
+        };
+        self.refused = self.refused.take().or(failed);
+        let path = given.to_owned();
+        let mut set = blocking(given, move || from_rendered(&path, &folder, &output, &rendered_in, charts)).await?;
+        set.remarks.append(&mut remarks);
+        Ok(set)
+    }
+}
+
+fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestError> {
+    let (mut set, mut skipped) = (ManifestSet::default(), Vec::new());
+    for file in plain.iter().filter(|file| !is_helmfile(file)) {
+        let before = set.objects.len();
+        set.read_in(&files::read_text(file)?, &files::normal(file))?;
+        if set.objects.len() > before && file != given && file.parent() != Some(given) {
+            skipped.push(file);
+        }
+    }
+    if let [first, more @ ..] = skipped.as_slice() {
+        let first = first.strip_prefix(given).unwrap_or(first).display();
+        let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+        set.remark(Place::of_file(files::normal(given)), format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"));
+    }
+    Ok(set)
 }
 
 /// Runs what blocks on a thread for that.
@@ -183,7 +291,13 @@ pub(super) fn kustomizations(tree: &Tree) -> Result<(Vec<PathBuf>, BTreeSet<Path
     Ok((tree.kustomizations.iter().filter(is_root).cloned().collect(), referred))
 }
 
-fn from_rendered(given: &Path, folder: &Path, output: &Output, rendered_in: &Path) -> Result<ManifestSet, ManifestError> {
+fn from_rendered(
+    given: &Path,
+    folder: &Path,
+    output: &Output,
+    rendered_in: &Path,
+    charts: BTreeMap<PathBuf, ManifestSet>,
+) -> Result<ManifestSet, ManifestError> {
     let file = files::kustomization_in(folder).unwrap_or_else(|| folder.to_owned());
     let mut set = ManifestSet::default();
     for words in &output.warnings {
@@ -197,6 +311,7 @@ fn from_rendered(given: &Path, folder: &Path, output: &Output, rendered_in: &Pat
         other => other,
     })?;
     let mut origins = Origins::new(Naming::new(given)?, folder, rendered_in)?;
+    charts.into_iter().for_each(|(folder, set)| origins.add_source(folder.join(kustomize::RENDERED_CHARTS), set.objects));
     for (place, _) in &mut set.remarks {
         *place = Place::of_file(&*place.file);
     }

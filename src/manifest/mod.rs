@@ -28,6 +28,7 @@ mod program;
 pub mod quantity;
 mod quoted;
 mod refusal;
+mod release;
 mod relevant;
 #[doc(hidden)]
 pub mod roles;
@@ -41,6 +42,7 @@ mod set;
 mod sources;
 mod stand_in;
 mod tree;
+mod untested;
 mod workload;
 mod yaml;
 
@@ -51,13 +53,13 @@ pub use self::{
     expand::expand,
     files::standard_input,
     find::{Found, find},
-    helm::take_values,
     image::ImageRef,
     kustomization::home,
     kustomize::{kubectl, renderer},
     objects::is_built_in,
     quantity::Quantity,
     refusal::Refusal,
+    release::take_values,
     relevant::Relevant,
     roles::Roles,
     stand_in::{Completed, DISK, LOCAL_PATH, Surroundings, complete},
@@ -68,6 +70,7 @@ pub(crate) use concern::{Concern, is_compose, values_differences};
 pub use error::ManifestError;
 pub(crate) use files::{kustomization_in, normal};
 pub(crate) use kustomization::neighbourhood;
+pub(crate) use release::{ChartOptions, Releases, addressed, is_chart_reference};
 pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -78,6 +81,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+pub(crate) use untested::Untested;
 
 /// The path by which a set is read from standard input.
 #[doc(hidden)]

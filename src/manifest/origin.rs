@@ -58,6 +58,11 @@ impl Origins {
         Ok(Self { naming, rendered_in: rendered_in.to_owned(), kustomizations, patches, sources: HashMap::new() })
     }
 
+    /// Takes the objects of a file that only kustomize has seen.
+    pub(super) fn add_source(&mut self, path: PathBuf, objects: Vec<Object>) {
+        self.sources.insert(path, objects);
+    }
+
     /// Replaces the object's places by those of its sources, and takes kustomize's annotation away.
     pub(super) fn place(&mut self, object: &mut Object) {
         let origin = object.str_at(ORIGIN).map(ToOwned::to_owned);

@@ -43,11 +43,15 @@ impl Quoted {
 
     /// Knows the passwords and tokens among the values of a Helm chart or a Compose file.
     pub(super) fn by_values<'p>(values: impl Iterator<Item = &'p Path>) -> Self {
+        let documents: Vec<Value> = values.filter_map(|file| yaml::embedded(&files::read_text(file).ok()?)).collect();
+        Self::by_documents(documents.iter())
+    }
+
+    pub(super) fn by_documents<'v>(documents: impl Iterator<Item = &'v Value>) -> Self {
         let quoted = Self::default();
-        for text in values.filter_map(|file| files::read_text(file).ok()) {
-            let values = yaml::embedded(&text).unwrap_or_default();
-            quoted.redactor.object(&values);
-            quoted.learn_values(&values, false);
+        for values in documents {
+            quoted.redactor.object(values);
+            quoted.learn_values(values, false);
         }
         quoted
     }

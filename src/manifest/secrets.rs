@@ -1,6 +1,6 @@
 //! Collects what can name the passwords of a set: its objects, and the Helm values and Compose variables that they were rendered from.
 
-use super::{ManifestSet, files, helm, yaml};
+use super::{ChartOptions, ManifestSet, files, yaml};
 use crate::redact::Redactor;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};
@@ -13,7 +13,7 @@ impl ManifestSet {
         let folders: BTreeSet<&Path> = sources.iter().flat_map(|(file, _)| file.ancestors().skip(1)).collect();
         let charts = folders.into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
         // A file that cannot be read gave the set no value.
-        let values = charts.flat_map(helm::values_files).filter_map(|file| yaml::embedded(&files::read_text(&file).ok()?));
+        let values = charts.flat_map(ChartOptions::values_files).filter_map(|file| yaml::embedded(&files::read_text(&file).ok()?));
         let variables = sources.iter().filter(|(file, is_compose)| *is_compose && file.is_file()).map(|(file, _)| compose_variables(file));
         let inputs: Vec<Value> = values.chain(variables).collect();
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));

@@ -68,6 +68,11 @@ impl ManifestSet {
         Ok(text)
     }
 
+    pub(super) fn append(&mut self, mut other: Self) {
+        self.objects.append(&mut other.objects);
+        self.remarks.append(&mut other.remarks);
+    }
+
     /// Something odd but not fatal.
     pub(super) fn remark(&mut self, place: Place, words: impl Into<String>) {
         self.remarks.push((place, words.into()));

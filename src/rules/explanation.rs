@@ -92,6 +92,7 @@ impl Explanation {
             subject: self.subject,
             events: self.event.into_iter().collect(),
             evidence: self.evidence,
+            values_key: None,
             accepted: None,
             fix: (!fix.is_empty()).then_some(Fix { text: fix, verified: false, safe_for_existing_data: !self.endangers_data }),
         }

@@ -31,6 +31,9 @@ pub struct Finding {
     /// What to change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fix: Option<Fix>,
+    /// The Helm value that decides it: `master.persistence.enabled`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values_key: Option<String>,
     /// The user's reason for accepting it. An accepted finding is a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<String>,

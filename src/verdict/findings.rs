@@ -91,6 +91,7 @@ impl Survival {
             events,
             evidence: Vec::new(),
             fix: None,
+            values_key: None,
             accepted: None,
         }
     }

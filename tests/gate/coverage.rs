@@ -29,9 +29,15 @@ fn a_changed_values_file_touches_the_charts() {
 }
 
 #[test]
-fn values_that_nothing_was_rendered_with_are_named() {
+fn the_values_of_an_environment_are_tested() {
     let file = "chart/values-prod.yaml";
-    expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 4, "add --values chart/values-prod.yaml");
+    expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 1, "in chart/values-prod.yaml");
+}
+
+#[test]
+fn values_that_nothing_was_rendered_with_are_named() {
+    let file = "chart/prod.yaml";
+    expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 4, "add --values chart/prod.yaml");
 }
 
 #[test]

@@ -126,10 +126,10 @@ fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
     let released = json!({
         "redis": "Deployment shop/redis", "container": "redis", "event": "upgrade", "fate": "keeps", "acknowledged": 3, "lost": 0,
         "causes": [], "pods": {}, "restarted": ["Deployment shop/redis"], "rollback": {"lost": 3, "failure": "why"},
-        "findings": [{"id": "volume-replaced", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "accepted": "copied"}],
+        "findings": [{"id": "volume-replaced", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "accepted": "copied", "values_key": "persistence.enabled"}],
     });
     let written = json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
-    for pointer in ["/event", "/restarted", "/rollback", "/findings/0/accepted"] {
+    for pointer in ["/event", "/restarted", "/rollback", "/findings/0/accepted", "/findings/0/values_key"] {
         assert_eq!(written.pointer(pointer), released.pointer(pointer));
     }
 }

@@ -50,6 +50,7 @@ pub(super) fn untested(
         let other = |side: usize| if is_moved() { &all[1 - side] } else { &concerns[1 - side] };
         let declared = (0..2).flat_map(|side| concerns[side].declared.difference(&other(side).declared));
         let name = path.display();
+        let declared = declared.filter(|(object, _)| !versions.iter().any(|version| version.seen.knows(object)));
         untested.extend(declared.map(|(object, _)| {
             format!("{name}: {object} makes a Redis that cannot run here, so its change was not tested; test what it renders with `verify --from`")
         }));
@@ -73,11 +74,11 @@ fn has_values_of(chart: &Path, file: &Path, [before, after]: &[Version; 2]) -> b
         return false;
     }
     let differences = values_differences(&before.top.join(file), &after.top.join(file));
-    if file.starts_with(chart) {
-        return !differences.is_empty();
-    }
     let is_of_another = file.ancestors().any(|folder| after.top.join(folder).join("Chart.yaml").is_file());
     let defaults = fs::read_to_string(after.top.join(chart).join("values.yaml")).ok().and_then(|text| embedded(&text)).unwrap_or_default();
+    if file.starts_with(chart) {
+        return differences.iter().any(|at| at.split('/').nth(1).is_some_and(|key| defaults.get(key).is_some() || defaults.is_null()));
+    }
     let is_decisive = |at: &String| DECISIVE.iter().any(|word| at.to_lowercase().contains(word)) && defaults.pointer(at).is_some();
     !is_of_another && differences.iter().any(is_decisive)
 }

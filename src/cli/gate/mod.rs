@@ -3,6 +3,7 @@
 mod coverage;
 mod moved;
 mod past;
+mod releases;
 mod sets;
 mod tried;
 mod untrusted;
@@ -256,7 +257,7 @@ impl Gate {
 
     /// The command that makes the same comparison.
     fn command(&self, arguments: &Arguments) -> String {
-        let options = self.what.options(arguments.config.as_deref());
+        let options = self.what.options_with(arguments.config.as_deref(), true);
         let events = self.events.iter().flat_map(|event| ["--event", event.name()]);
         let variables = self.variables.iter().flat_map(|name| ["--env", name]);
         let flags = [("--strict", self.strict), ("--staged", self.staged), ("--trust-change", self.trust_change)];

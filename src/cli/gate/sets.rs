@@ -5,7 +5,7 @@ use super::{
     Asked,
     coverage::{self, ChangedFile, reads},
     moved::paired,
-    version::{State, Version},
+    version::{State, States, Version},
 };
 use crate::{
     manifest::{Concern, ManifestSet, Object, find, is_compose, kustomization_in, normal, sources},
@@ -98,22 +98,32 @@ pub(super) fn sets(
         let left_out = version.left_out.iter().filter(|left_out| changed.contains(&left_out.path));
         changes.undecided.extend(left_out.map(ToString::to_string));
     }
-    let [before, after] = versions;
+    let [before, after] = &*versions;
     for name in asked.what.names_given().iter().filter(|name| !before.folder.join(name).exists() && !systems.contains(*name)) {
         // Neither a path nor a system: what there is instead is told as by `verify`.
         after.what(asked).only(name).names(&asked.config()?)?;
     }
     let listed: Vec<String> = names.keys().cloned().collect();
-    let old = before.states(runtime, asked, &systems, &listed)?;
-    after.confinement = before.confinement.clone().map(|of_base| Confinement { top: after.top.clone(), is_base: false, ..of_base });
-    let new = after.states(runtime, asked, &systems, &listed)?;
+    let [old, new] = states(runtime, asked, versions, &systems, &listed)?;
+    changes.undecided.extend(versions[0].seen.changed_and_untested(&versions[1].seen));
     let scope = scope(asked, &versions[1], &systems, &names);
     let files: Vec<ChangedFile<'_>> =
         changed.iter().filter(|path| reads(&scope, path)).map(|path| ChangedFile::of(path, versions)).collect();
     let (mut sets, mut read, [before, after]) = (Vec::new(), BTreeSet::new(), &*versions);
     for (((name, sources), old), new) in names.into_iter().zip(old).zip(new) {
         let (label, is_given) = (name.trim_start_matches("./").to_owned(), asked.what.names_given().contains(&name));
+        // A chart that releases use is tested with their values.
+        let is_used = |version: &Version| version.seen.used.contains(&normal(Path::new(&name))) || !version.folder.join(&name).exists();
+        let is_shared = asked.what.shared_files().any(|file| normal(file) == normal(Path::new(&name)));
+        if !is_given && !systems.contains(&name) && (is_shared || is_used(before) && is_used(after)) {
+            continue;
+        }
+        // A chart may need the values of its environments.
+        let has_environments = listed
+            .iter()
+            .any(|other| *other != name && Path::new(other).starts_with(&name) && after.folder.join(&name).join("Chart.yaml").is_file());
         let (old, new) = match (old, new) {
+            (Err(_), Err(_)) if has_environments && !is_given => continue,
             // The change broke it.
             (Ok(Some(_)), Err(problem)) => return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(after.told(&problem)) }),
             (_, Err(problem)) => {
@@ -132,12 +142,18 @@ pub(super) fn sets(
             (Ok(old), Ok(new)) => (old, new),
         };
         let has_redis = old.is_some() || new.is_some();
+        // A release that is left out may be the one that has a Redis in the other version.
+        let count = |state: &Option<State>| state.as_ref().map_or(0, |state| state.redis.len());
+        for (version, is_missing) in [(before, count(&old) < count(&new)), (after, count(&new) < count(&old))] {
+            let left_out = version.seen.left_out.iter().filter(|(set, _)| *set == name).map(|(_, sentence)| sentence.clone());
+            if is_missing { &mut changes.undecided } else { &mut changes.remarks }.extend(left_out);
+        }
         // Without a Redis that runs here, only a file that cannot hide one counts as read.
         read.extend(sources.iter().filter(|file| has_redis || !has_unknown_redis(file, &files)).cloned());
         if has_redis {
             let named = |state: &Option<State>| state.as_ref().map(|state| state.name.clone());
             sets.push(Set { names: [named(&old), named(&new)], states: [old, new], name: label, sources });
-        } else if is_given {
+        } else if is_given && !after.seen.declares_any() {
             changes.undecided.push(format!("{label} has no Redis that could be tested"));
         }
     }
@@ -158,6 +174,30 @@ pub(super) fn sets(
     let mut copies = sets.iter().map(is_copy).collect::<Vec<_>>().into_iter();
     sets.retain(|_| copies.next() == Some(false));
     Ok(sets)
+}
+
+/// Reads the sets in both versions: first without their declared releases, then with those that differ.
+fn states(
+    runtime: &Runtime,
+    asked: &Asked<'_>,
+    versions: &mut [Version; 2],
+    systems: &BTreeSet<String>,
+    names: &[String],
+) -> Result<[States; 2], Problem> {
+    let [before, after] = versions;
+    // No release has the empty name.
+    let mut selected = vec![String::new()];
+    loop {
+        (before.selected, after.selected) = (selected.clone(), selected.clone());
+        let old = before.states(runtime, asked, systems, names)?;
+        after.confinement = before.confinement.clone().map(|of_base| Confinement { top: after.top.clone(), is_base: false, ..of_base });
+        let new = after.states(runtime, asked, systems, names)?;
+        let changed: Vec<String> = before.seen.changed(&after.seen).into_iter().collect();
+        if changed.is_empty() || selected != [""] {
+            return Ok([old, new]);
+        }
+        selected = changed;
+    }
 }
 
 /// Whether a changed source of a set without a running Redis is about one all the same, such as a kustomization with `helmCharts`.
@@ -223,8 +263,10 @@ fn names_in(version: &Version, asked: &Asked<'_>, changed: &[PathBuf], charts: &
         for found in find(Path::new(".")).map_err(anyhow::Error::from)?.into_iter().filter(|found| !is_tested(&found.path)) {
             let sources = sources_of(&found.path);
             // Plain manifests may use an object from any other folder, and cost little to read.
-            let is_plain =
-                kustomization_in(&found.path).is_none() && !found.path.join("Chart.yaml").is_file() && !is_compose_file(&found.path);
+            let is_plain = found.home != found.path
+                && kustomization_in(&found.path).is_none()
+                && !found.path.join("Chart.yaml").is_file()
+                && !is_compose_file(&found.path);
             let is_part = |system: &String| names.get(system).is_some_and(|of_system| sources.is_subset(of_system));
             if (is_plain || changed.iter().any(|path| reads(&sources, path))) && !systems.keys().any(is_part) {
                 names.insert(found.path.display().to_string(), sources);

@@ -85,7 +85,8 @@ async fn upgrade(version: &Version, set: &Set, asked: &Asked<'_>) -> Result<Verd
     let file = file.context("there is no temporary file")?;
     fs::write(&file, old.needed.to_yaml()?).context("the old manifests cannot be written")?;
     let from = ["--from".to_owned(), file.path().display().to_string()];
-    let path = Path::new(".").join(&new.manifests).components().collect::<std::path::PathBuf>().display().to_string();
+    let path = Some(Path::new(".").join(&new.manifests).components().collect::<std::path::PathBuf>());
+    let path = path.filter(|path| version.folder.join(path).exists()).as_ref().unwrap_or(&new.manifests).display().to_string();
     let report = run(version, &[&path], &[&options[..], &from].concat(), &what.evidence).await?;
     let scenarios = report.guarantees.into_iter().flat_map(|guarantee| guarantee.scenarios);
     let system = set.names[1].clone().unwrap_or_default();
@@ -142,7 +143,15 @@ async fn run(version: &Version, names: &[&String], options: &[String], evidence:
         .output()
         .await
         .context("this program cannot be started again")?;
-    serde_json::from_slice(&output.stdout).map_err(|error| {
+    // What cannot run is compared without a run.
+    let without_untested = |mut report: Report| {
+        let is_untested = |scenario: &ScenarioResult| {
+            scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.seen.is_untested(&survival.redis))
+        };
+        report.guarantees.iter_mut().for_each(|guarantee| guarantee.scenarios.retain(|scenario| !is_untested(scenario)));
+        report
+    };
+    serde_json::from_slice(&output.stdout).map(without_untested).map_err(|error| {
         let told = String::from_utf8_lossy(&output.stderr);
         let told = told.lines().skip_while(|line| !line.starts_with("error: ")).collect::<Vec<_>>().join("\n");
         let told = if told.is_empty() { format!("it gave no report: {error}") } else { told.trim_start_matches("error: ").to_owned() };

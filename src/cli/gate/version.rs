@@ -2,11 +2,13 @@
 
 use super::{
     super::{Problem, what::What},
-    Asked, untrusted,
+    Asked,
+    releases::Seen,
+    untrusted,
 };
 use crate::{
     case::Subject,
-    manifest::{ManifestError, ManifestSet, ObjectKey, Roles, Workload, compose, normal},
+    manifest::{ManifestError, ManifestSet, ObjectKey, Releases, Roles, Workload, compose, normal},
     spec::BUILT_IN,
     trust::{self, Confinement},
     versions::{LeftOut, Repository, VersionError},
@@ -37,6 +39,10 @@ pub(super) struct Version {
     program: PathBuf,
     /// What is not there.
     pub(super) left_out: Vec<LeftOut>,
+    /// The declared releases to render, unless the user names some.
+    pub(super) selected: Vec<String>,
+    /// What the last reading saw of releases.
+    pub(super) seen: Seen,
     /// 0 before the change, 1 after it.
     pub(super) side: usize,
 }
@@ -74,12 +80,28 @@ impl Version {
         let folder: PathBuf = top.join(below).components().collect();
         // In this version it may not be there yet, or no longer.
         std::fs::create_dir_all(&folder)?;
-        Ok(Self { top, folder, other: other.join(below), confinement: None, program: scratch.join("program"), left_out, side })
+        // Releases name paths from the top, which this marks.
+        std::fs::create_dir_all(top.join(".git"))?;
+        Ok(Self {
+            top,
+            folder,
+            other: other.join(below),
+            confinement: None,
+            program: scratch.join("program"),
+            left_out,
+            selected: Vec::new(),
+            seen: Seen::default(),
+            side,
+        })
     }
 
     /// What the user asked for, with the files of this version.
     pub(super) fn what(&self, asked: &Asked<'_>) -> What {
-        asked.what.within(&self.folder, &self.other, asked.here)
+        let mut what = asked.what.within(&self.folder, &self.other, asked.here);
+        if what.charts.releases.is_empty() {
+            what.charts.releases.clone_from(&self.selected);
+        }
+        what
     }
 
     /// A path from this version's folder, as it is from the top of the repository; `None` if it is outside.
@@ -115,7 +137,7 @@ impl Version {
             let is_there = if systems.contains(name) {
                 config.systems.contains_key(name)
             } else {
-                BUILT_IN.iter().any(|(system, _)| system == name) || Path::new(name).exists()
+                BUILT_IN.iter().any(|(system, _)| system == name) || Path::new(name).exists() || what.is_chart(name)
             };
             if !is_there {
                 return Ok(None);
@@ -129,12 +151,14 @@ impl Version {
             Ok(subject.inspect(|subject| untrusted::record_scripts(&subject.system)))
         };
         let subjects: Vec<Result<Option<Arc<Subject>>, Problem>> = names.iter().map(subject).collect();
+        let loaded: Vec<_> = subjects.iter().map(|subject| subject.as_ref().ok().cloned().flatten()).collect();
         let states = subjects.into_iter().map(async |subject| match subject? {
             Some(subject) => self.state(&subject, &images).await,
             None => Ok(None),
         });
         let states = runtime.block_on(stream::iter(states).buffered(AT_ONCE).collect());
         self.confinement = trust::replace(None);
+        self.seen = Seen::of(names.iter().zip(&loaded).filter_map(|(name, subject)| Some((name, subject.as_ref()?.releases()?))));
         Ok(states)
     }
 
@@ -153,6 +177,7 @@ impl Version {
         // Promises are compared with their places in the feature: a change there runs them.
         let content = format!("{:?}{:?}{images}", needed.set.hashes(), subject.system.documents);
         let places = format!("{content}{:?}", needed.set.objects.iter().map(|object| &object.places).collect::<Vec<_>>());
+        let places = format!("{places}{}", subject.releases().map(Releases::values_text).unwrap_or_default());
         // The folders of a run have names of their own.
         let folders = [&self.program, &self.top].map(|folder| folder.display().to_string());
         let [content, places] = [content, places].map(|text| folders.iter().fold(text, |text, folder| text.replace(folder, "")));

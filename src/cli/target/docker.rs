@@ -60,7 +60,7 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
 /// The images of the manifests that the command is about. What is wrong with those, the command itself says.
 fn images(config: &Config, what: &What) -> Result<Vec<String>, Problem> {
     let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-    what.apply_values();
+    what.apply_values(config);
     let mut images = BTreeSet::new();
     let named = what.names_given();
     let systems =

@@ -1,7 +1,7 @@
 //! What stands in the way of any set's Redis, read from its manifests before anything is waited for; each with its place.
 
 use crate::{
-    manifest::{Container, ManifestSet, Object, ObjectKey, Place, Roles, Workload, is_built_in, json::holds},
+    manifest::{Container, ManifestSet, ObjectKey, Place, Roles, Workload, json::holds},
     steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
@@ -18,15 +18,6 @@ pub(in crate::steps) fn replicas_place(set: &ManifestSet, redis: &Redis) -> Plac
 /// Why nothing can be tried where no container runs Redis: what the set holds instead.
 pub(in crate::steps) fn without_redis(set: &ManifestSet) -> String {
     let roles = Roles::of(set);
-    if let Some(made) = set.objects.iter().find(|object| is_redis_of_an_operator(object)) {
-        return format!(
-            "{} ({}) is made by an operator, which does not run here; give the objects that the operator makes: \
-             kubectl get statefulset,deployment,service,configmap,secret,pvc -n {} -o yaml",
-            made.key(),
-            made.place,
-            made.namespace()
-        );
-    }
     if let [first, ..] = roles.sentinels.as_slice() {
         return format!(
             "these manifests hold only Sentinels ({}, {}): add those of their Redis",
@@ -37,13 +28,6 @@ pub(in crate::steps) fn without_redis(set: &ManifestSet) -> String {
     let more = set.objects.len().saturating_sub(some.len());
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     format!("no container of these manifests runs Redis; they hold {}{more}", some.join(", "))
-}
-
-/// A custom resource from which an operator makes a Redis: `RedisFailover`, `RedisCluster`, `Valkey`.
-fn is_redis_of_an_operator(object: &Object) -> bool {
-    let names = [object.kind(), object.api_version()].map(str::to_lowercase);
-    let is_redis = |name: &String| ["redis", "valkey", "keydb", "dragonfly"].iter().any(|redis| name.contains(redis));
-    !is_built_in(object.api_version()) && names.iter().any(is_redis)
 }
 
 impl Stage {
@@ -111,6 +95,7 @@ pub(in crate::steps) fn no_program(without: &WithoutProgram, place: &Place) -> F
     let reason =
         reason.clone().unwrap_or_else(|| format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}"));
     Failure::unsupported(Capability::Program(image.clone()), format!("container {container} at {place} needs it; {reason}"))
+        .standing_at([place.clone()])
 }
 
 #[cfg(test)]
@@ -145,11 +130,5 @@ mod tests {
             "containerStatuses": [{ "name": "redis", "ready": redis }, { "name": "exporter", "ready": false }],
         }});
         assert_eq!(keeps_unready(&applied, &workload, &pod).is_some(), expected);
-    }
-
-    #[test]
-    fn an_operator_s_redis_is_not_here() {
-        let text = without_redis(&set("apiVersion: databases.spotahome.com/v1\nkind: RedisFailover\nmetadata:\n  name: cache\n"));
-        assert!(text.starts_with("RedisFailover default/cache (redis.yaml:1:1) is made by an operator, which does not run here"), "{text}");
     }
 }

@@ -1,5 +1,6 @@
 //! Passes an observation to the checker and the rules, and turns their answer into the scenario's result.
 
+use super::values;
 use crate::{
     manifest::Workload,
     rules::{self, Facts},
@@ -52,8 +53,8 @@ impl World {
         if let Err(error) = Box::pin(run.roll_back()).await {
             self.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
         }
-        let (observation, plan) = (run.observation.borrow(), &run.plan);
-        self.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
+        let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
+        self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
         let checked = check(&observation);
         if let Some(reason) = checked.undecided {
             return Err(Failure::broken(reason));
@@ -65,7 +66,13 @@ impl World {
             self.redis_is_back();
         }
         let facts = Facts { set: &plan.set, roles: &plan.roles, redis: &plan.redis };
-        let rules::Diagnosis { findings, causes } = rules::diagnose(&facts, &observation, &checked.symptoms);
+        let mut diagnosis = rules::diagnose(&facts, &observation, &checked.symptoms);
+        if let Some(releases) = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty())
+        {
+            let addresses = values::addresses(plan, &observation, &checked.symptoms);
+            Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
+        }
+        let rules::Diagnosis { findings, causes } = diagnosis;
         let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
         let decisive = || findings.iter().filter(|finding| finding.severity == worst);
         let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());

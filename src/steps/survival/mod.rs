@@ -3,6 +3,7 @@
 mod deploy;
 mod judge;
 mod upgrade;
+mod values;
 
 use crate::{
     manifest::Object,
