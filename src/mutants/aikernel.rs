@@ -210,7 +210,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             set(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/ports", json!([{ "port": 6379, "protocol": "TCP" }]))
         }),
-        killer: Killer { step: "new connections reach each Redis pod as listed", message: "does not reach port 26379" },
+        killer: Killer { step: "one Redis is master and 2 follow it", message: "reaches 0 of 2 other Sentinels" },
     },
     Mutant {
         name: "everybody-of-the-namespace",

@@ -2,7 +2,7 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, file, more_options, redis_workload, set},
+    change::{CONTAINER, file, more_options, redis_workload, remove, set},
 };
 use serde_json::json;
 
@@ -46,8 +46,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "quorum-above-the-sentinels",
         guarantee: "GEN-6",
-        what: "a quorum of 4 among three Sentinels",
-        change: Change::Objects(|all| file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 4")),
+        what: "a quorum of 4 among three Sentinels, and no probe that notices",
+        change: Change::Objects(|all| {
+            set(redis_workload(all), "/spec/template/spec/containers/1/env", json!([{ "name": "QUORUM", "value": "4" }]))
+                && remove(redis_workload(all), "/spec/template/spec/containers/1/startupProbe")
+        }),
         killer: Killer { step: "is kept as far as the manifests promise", message: "the quorum is 4" },
     },
     Mutant {
@@ -60,8 +63,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "data-only-in-replicas",
         guarantee: "GEN-8",
-        what: "dir /tmp: the data lives only as long as one pod does",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "dir /data", "dir /tmp")),
+        what: "the start script deletes the data files: the data lives only as long as one pod does",
+        // The pause lets the old master end before it can hand over to a new pod.
+        change: Change::Objects(|all| {
+            file(all, "redis-scripts", "start-redis", "umask 077", "rm -rf /data/appendonlydir /data/dump.rdb; sleep 6; umask 077")
+        }),
         killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
     },
     Mutant {

@@ -47,14 +47,16 @@ fn values_that_the_change_adds_are_not_used_for_the_base() {
 
 #[test]
 fn an_overlay_that_another_builds_on_is_tested() {
-    let dev = "resources: [../prod]\npatches:\n- target: {kind: StatefulSet}\n  patch: '[{op: replace, path: /spec/template/spec/containers/0/args, value: [--appendonly, \"yes\"]}]'\n";
+    let dev = "resources: [../prod]\npatches:\n- target: {kind: StatefulSet}\n  patch: '- {op: replace, path: /spec/template/spec/containers/0/args, value: [--appendonly, \"yes\"]}'\n";
     let before = [
         ("ov/base/r.yaml", CLAIM),
         ("ov/base/kustomization.yaml", "resources: [r.yaml]\n"),
         ("ov/prod/kustomization.yaml", "resources: [../base]\n"),
         ("ov/dev/kustomization.yaml", dev),
     ];
-    expect(&between(&before, &[("ov/base/r.yaml", &forgetful())], &[]), 1, "in ov/prod");
+    let output = between(&before, &[("ov/base/r.yaml", &forgetful())], &[]);
+    expect(&output, 1, "in ov/prod");
+    assert!(!output.1.contains("ov/dev"), "{}", output.1);
 }
 
 #[rstest]
