@@ -3,7 +3,7 @@
 use crate::{
     manifest::{ManifestSet, Roles},
     rules::{Facts, diagnose},
-    survival::{check::check, observation::Observation},
+    survival::{check::check, observation::Observation, topology::Expected, view::State},
 };
 use std::{fs, path::Path};
 
@@ -50,6 +50,15 @@ fn each_failover_has_its_new_master_and_what_became_of_the_old_one() {
     assert_eq!(rounds("control-sentinel", "master-isolated"), [(true, true, true)]);
     assert_eq!(rounds("old-master-second", "failover"), [(true, true, false)]);
     assert_eq!(rounds("sentinel-no-quorum", "failover"), [(false, false, false)]);
+}
+
+#[test]
+fn a_cluster_is_not_healthy_while_a_replica_has_an_old_epoch_of_its_master() {
+    let mut view = recorded("cluster-six", "failover").before.view;
+    assert_eq!(view.problems(&Expected::default()), []);
+    let State::Redis(master) = &mut view.members[0].state else { panic!("{view}") };
+    master.cluster.iter_mut().filter(|node| node.flags == "myself,master").for_each(|node| node.epoch += 1);
+    assert_eq!(view.problems(&Expected::default())[0].text, "redis-1 has outdated slots or an outdated epoch of redis-0");
 }
 
 #[test]

@@ -54,11 +54,12 @@ pub(super) fn cluster_nodes(text: &str) -> Vec<ClusterNode> {
     };
     let node = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let [id, address, flags, _, _, _, _, link, slots @ ..] = &words[..] else { return None };
+        let [id, address, flags, _, _, _, epoch, link, slots @ ..] = &words[..] else { return None };
         Some(ClusterNode {
             id: (*id).into(),
             ip: address.split('@').next()?.rsplit_once(':')?.0.into(),
             flags: if *link == "connected" { (*flags).into() } else { format!("{flags},{link}") },
+            epoch: epoch.parse().ok()?,
             slots: slots.iter().filter_map(range).collect(),
         })
     };
@@ -100,7 +101,7 @@ mod tests {
         #[test]
         fn a_cluster_node_is_read_back(ip in "(10\\.0\\.0\\.[0-9]|fd00::[0-9])?", host in "(,r-0)?", first in 0..8000u16, last in 8000..16384u16) {
             let nodes = cluster_nodes(&format!("a {ip}:6379@16379{host} master - 0 1 2 disconnected 7 {first}-{last} [9->-b]\ncut off"));
-            let node = ClusterNode { id: "a".into(), ip, flags: "master,disconnected".into(), slots: vec![(7, 7), (first, last)] };
+            let node = ClusterNode { id: "a".into(), ip, flags: "master,disconnected".into(), epoch: 2, slots: vec![(7, 7), (first, last)] };
             prop_assert_eq!(nodes, [node]);
         }
 

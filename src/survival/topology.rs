@@ -184,8 +184,13 @@ impl View {
             !["fail", "fail?", "handshake", "noaddr", "disconnected"].iter().any(|bad| flags.split(',').any(|flag| flag == *bad))
         };
         for (other, its_own) in self.redis().filter_map(|(other, redis)| Some((other, redis.myself()?))) {
-            // Masters vote only for a node that they already know as a replica.
+            // Masters vote only for a node that they already know as a replica, and that knows the epoch and slots of its master.
             let text = match redis.cluster.iter().find(|node| node.id == its_own.id) {
+                Some(node)
+                    if is_up(&node.flags) && !its_own.slots.is_empty() && (node.epoch, &node.slots) != (its_own.epoch, &its_own.slots) =>
+                {
+                    format!("{} has outdated slots or an outdated epoch of {}", member.pod, other.pod)
+                }
                 Some(node) if is_up(&node.flags) && node.flags.contains("slave") == its_own.flags.contains("slave") => continue,
                 Some(node) => format!("{} lists {} at {} as {}", member.pod, other.pod, node.ip, node.flags),
                 None => format!("{} does not know {} as a cluster node", member.pod, other.pod),

@@ -103,6 +103,8 @@ pub(crate) struct ClusterNode {
     pub(crate) ip: String,
     /// `myself,master`, `master,fail?`.
     pub(crate) flags: String,
+    /// The config epoch. Only a master's is its own.
+    pub(crate) epoch: u64,
     /// Ranges that include both ends.
     pub(crate) slots: Vec<(u16, u16)>,
 }

@@ -100,6 +100,12 @@ impl Run {
             let slots = (SLOTS * index / masters.len()..SLOTS * (index + 1) / masters.len()).map(|slot| slot.to_string());
             self.cluster_command(master, "ADDSLOTS", slots.collect()).await?;
         }
+        // Masters with the same epoch raise it after they have met. A replica that misses that gets no votes.
+        for (epoch, node) in (1..).zip(nodes) {
+            let words = ["CLUSTER", "SET-CONFIG-EPOCH", &u32::to_string(&epoch)];
+            // A node that has met another one refuses; the wait for a healthy cluster covers it.
+            self.deployment.client.command(&self.deployment.endpoint(node)?, &words).await?;
+        }
         for (index, node) in nodes.iter().enumerate() {
             for other in &nodes[..index] {
                 self.cluster_command(node, "MEET", vec![other.ip.clone(), self.deployment.endpoint(other)?.port.to_string()]).await?;
