@@ -144,7 +144,7 @@ impl Case {
     pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
         let mut applicable = Vec::new();
         for case in Self::known_to_compose(cases).await {
-            if let Some(event) = case.event().filter(|event| event.spec().needs != Needs::Any) {
+            if let Some(event) = case.event().filter(|event| !matches!(event.spec().needs, Needs::Any | Needs::Request)) {
                 // The other events report why a set cannot be read.
                 let Ok((set, _)) = case.subject.needed().await else { continue };
                 let (roles, index) = (Roles::of(&set), case.redis.unwrap_or(0));

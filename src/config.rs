@@ -28,6 +28,12 @@ pub struct Config {
     /// Logins that the manifests do not hold.
     #[serde(default)]
     pub clients: Vec<login::ClientConfig>,
+    /// The memory and disk that the events which fill Redis share. Default: 8 GiB; never more than a third of what is free.
+    #[serde(default, rename = "data-budget")]
+    pub data_budget: Option<ByteSize>,
+    /// The data set of `disk-full` and `restart-at-capacity`. Default: what the manifests allow.
+    #[serde(default, rename = "data-size")]
+    pub data_size: Option<ByteSize>,
     /// Image as the manifests name it → program on this machine that stands for it.
     #[serde(default)]
     pub images: BTreeMap<String, PathBuf>,
@@ -129,7 +135,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
+        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
     )]
     Invalid {
         /// File, line and column.

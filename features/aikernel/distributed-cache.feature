@@ -268,7 +268,7 @@ Feature: Redis as the distributed cache of AIKernel
 
   @HA-13
   Rule: Snapshots and append-only file keep what the document says, and lose what it says
-    Section "Persistence Trade-offs". What the power takes beside the processes is not tried: each process ends, its disk stays.
+    Section "Persistence Trade-offs". Only the power cut drops what was not synced; elsewhere each process ends and its disk stays.
 
     @shared @unless:reference
     Scenario: snapshots and the append-only file are on
@@ -306,6 +306,14 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: each write can be on disk before its answer
       Given Redis runs from the variant "appendfsync-always"
       Then Redis answers CONFIG GET "appendfsync" with "always"
+
+    @long @disruptive
+    Scenario: with appendfsync always a power cut loses nothing
+      Given the power can be cut
+      And Redis runs from the variant "appendfsync-always"
+      And clients have written to it
+      When "power-cut" happens to it
+      Then no write that was acknowledged before or during the event is lost
 
   @HA-14
   Rule: Every Redis wants the password, from a file with a restricted mode

@@ -39,27 +39,11 @@ pub(super) fn near<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> 
     let name = name.to_lowercase();
     let mut near: Vec<(usize, &str)> = known
         .into_iter()
-        .map(|known| (distance(&name, &known.to_lowercase()), known))
+        .map(|known| (strsim::levenshtein(&name, &known.to_lowercase()), known))
         .filter(|(distance, known)| *distance <= known.chars().count().div_ceil(3) || known.to_lowercase().starts_with(&name))
         .collect();
     near.sort();
     near.into_iter().map(|(_, known)| known).take(3).collect()
-}
-
-/// How many letters must be put in, taken out or replaced.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (line, letter) in from.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = line + 1;
-        for column in 0..to.len() {
-            let replaced = diagonal + usize::from(letter != to[column]);
-            diagonal = row[column + 1];
-            row[column + 1] = replaced.min(diagonal + 1).min(row[column] + 1);
-        }
-    }
-    row[to.len()]
 }
 
 #[cfg(test)]

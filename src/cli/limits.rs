@@ -38,6 +38,11 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
 }
 
 impl LimitFlags {
+    /// Whether the config file requires the event of any path.
+    pub(super) fn requires(&self, config: &Config, event: Event) -> bool {
+        !self.no_config_limits && config.limits.values().flat_map(|limits| &limits.require).any(|name| name == event.name())
+    }
+
     /// Applies the limits to a finished run. The config file requires only the events that are `selected`.
     pub(super) fn enforce(&self, run: &mut Run, session: &Session, config: &Config, selected: impl Fn(Event) -> bool) {
         run.verdict.enforce(|system, redis| {

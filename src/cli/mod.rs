@@ -5,6 +5,7 @@ mod clean;
 mod completions;
 mod demo;
 mod doctor;
+mod events;
 mod gate;
 mod hidden;
 mod home;

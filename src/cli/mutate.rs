@@ -88,7 +88,9 @@ impl Mutate {
             self.what.takes(mutant.guarantee) && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
         });
         trials.retain(|trial| match (trial.baseline[0].event().map(|event| event.spec().needs), &trial.mutant.change) {
-            (Some(Needs::Any | Needs::OldManifests), _) => trial.system != super::what::REPLICATED || !self.what.names_given().is_empty(),
+            (Some(Needs::Any | Needs::OldManifests | Needs::Request), _) => {
+                trial.system != super::what::REPLICATED || !self.what.names_given().is_empty()
+            }
             // The mutants of failover fit only some manifests.
             (Some(_), mutants::Change::Objects(change)) => {
                 session.wait_for(trial.baseline[0].subject.manifests()).is_ok_and(|set| change(&mut set.as_ref().clone()))

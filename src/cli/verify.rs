@@ -1,7 +1,9 @@
 //! `verify`: holds promises against manifests and reports what became of each.
 
 use super::{
-    Arguments, Problem, keep,
+    Arguments, Problem,
+    events::{self, Choice},
+    keep,
     limits::{self, LimitFlags},
     output::{print, tell},
     progress::shown,
@@ -11,15 +13,14 @@ use super::{
 };
 use crate::{
     case::{Case, OldManifests},
+    config::Config,
     report::{FORMATS, Format, Purpose, Run, Style, nearby},
     run::Keeping,
     spec::{Scenario, Tags},
     verdict::{Exit, Verdict, survival::Event},
 };
-use clap::{
-    Args,
-    builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
-};
+use bytesize::ByteSize;
+use clap::{Args, builder::PossibleValuesParser};
 use std::{io, path::PathBuf};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
@@ -66,12 +67,20 @@ pub(super) struct Verify {
     strict: bool,
 
     /// Try only this event on the Redis of a path, such as pod-deleted. Can be repeated.
-    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events())]
-    events: Vec<Event>,
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    events: Vec<Choice>,
 
     /// Exit with 1 if a Redis loses acknowledged writes at one of these events, whatever the manifests promise.
-    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events(), hide_possible_values = true)]
+    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event(), hide_possible_values = true)]
     required: Vec<Event>,
+
+    /// Data set for disk-full and restart-at-capacity, such as 500MiB. Default: 90 % of maxmemory, at most 70 % of the memory limit.
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    data_size: Option<ByteSize>,
+
+    /// Memory and disk that the events which fill Redis share; a larger data set is predicted from a sample. Default: 8GiB; at most a third of what is free.
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    data_budget: Option<ByteSize>,
 
     #[command(flatten)]
     limits: LimitFlags,
@@ -89,10 +98,8 @@ pub(super) struct Verify {
     verbose: bool,
 }
 
-/// Takes the name of an event, and lists all in help and errors.
-pub(super) fn events() -> impl TypedValueParser<Value = Event> {
-    PossibleValuesParser::new(Event::ALL.iter().map(|event| PossibleValue::new(event.name()).help(event.meaning())))
-        .try_map(|name| name.parse::<Event>())
+fn size(text: &str) -> Result<ByteSize, &'static str> {
+    text.parse().ok().filter(|size| *size >= ByteSize::mib(1)).ok_or("expected a size of at least 1MiB, such as 500MiB or 2GiB")
 }
 
 /// What must be known of measured outages where others took of the same machine.
@@ -119,14 +126,17 @@ impl Verify {
                 return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
             }
             Some(_) if names.len() > 1 => return Err(Problem::usage("--from needs exactly one path to upgrade to")),
-            None if self.events.iter().chain(&self.required).any(|event| *event == Event::Upgrade) => {
+            None if self.events.contains(&Choice::One(Event::Upgrade)) || self.required.contains(&Event::Upgrade) => {
                 return Err(Problem::usage("the event upgrade needs the manifests that run before it: add --from OLD"));
             }
             _ => {}
         }
         limits::check(&config)?;
-        if let Some(event) = self.required.iter().find(|event| !self.events.is_empty() && !self.events.contains(event)) {
+        if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
             return Err(Problem::usage(format!("--require {event} needs that event: add --event {event}")));
+        }
+        if self.data_size.is_some() && ![Event::DiskFull, Event::RestartAtCapacity].iter().any(|event| self.takes(*event, &config)) {
+            return Err(Problem::usage("--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full"));
         }
         self.reports.iter().try_for_each(ReportFile::check)
     }
@@ -139,18 +149,21 @@ impl Verify {
 
     /// Runs within the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let config = arguments.config()?;
+        let mut config = arguments.config()?;
+        (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
         let what = self.what();
         let mut session = Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         let cases = Case::of(&session.subjects, repeat, |guarantee, scenario| {
-            self.takes_event(scenario) && self.what.takes(guarantee) && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
+            self.takes_scenario(guarantee, scenario, &config)
+                && self.what.takes(guarantee)
+                && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
         let cases = session.wait_for(Case::for_each_redis(cases));
         // An event that was asked for gets an answer, even if it cannot happen.
-        let (asked, others) =
-            cases.into_iter().partition::<Vec<_>, _>(|case| !self.events.is_empty() && case.event() != Some(Event::Upgrade));
+        let is_named = |event| event != Event::Upgrade && self.events.contains(&Choice::One(event));
+        let (asked, others) = cases.into_iter().partition::<Vec<_>, _>(|case| case.event().is_some_and(is_named));
         let cases = [asked, session.wait_for(Case::applicable(others))].concat();
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
@@ -162,10 +175,12 @@ impl Verify {
         let mut run = session.run(&what, arguments.config.as_deref(), took, verdict);
         (run.strict, run.required) = (self.strict, self.required.clone());
         run.limited_by.extend(self.selection());
-        if self.from.is_some() && self.events.is_empty() && !cases.iter().flat_map(Case::injected).any(|event| event == Event::Upgrade) {
+        if self.from.is_some() && self.takes_defaults() && !cases.iter().flat_map(Case::injected).any(|event| event == Event::Upgrade) {
             run.unmeasured = Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
         }
-        self.limits.enforce(&mut run, &session, &config, |event| self.events.is_empty() || self.events.contains(&event));
+        self.limits.enforce(&mut run, &session, &config, |event| self.allows(event));
+        let sizes = [("--data-size", self.data_size), ("--data-budget", self.data_budget)];
+        run.chosen_by.extend(sizes.into_iter().filter_map(|(flag, size)| Some([flag.to_owned(), size?.as_u64().to_string()])).flatten());
         let reported = self.report(&run, arguments);
         if reported.is_ok() {
             tell(&format!("evidence: {}", nearby(session.folder())));
@@ -183,9 +198,31 @@ impl Verify {
         tags.chain(events).flat_map(|(name, value)| [name.to_owned(), value])
     }
 
-    /// Whether the scenario is about an event that was asked for, where any was.
-    fn takes_event(&self, scenario: &Scenario) -> bool {
-        self.events.is_empty() || self.events.iter().any(|event| scenario.tags.iter().any(|tag| tag == event.name()))
+    /// Whether `--event` leaves this event in.
+    fn allows(&self, event: Event) -> bool {
+        self.events.is_empty() || self.events.iter().any(|choice| choice.includes(event))
+    }
+
+    fn takes_defaults(&self) -> bool {
+        self.events.is_empty() || self.events.iter().any(|choice| matches!(choice, Choice::Default | Choice::All))
+    }
+
+    /// Whether the event runs. One on request must be named somewhere.
+    fn takes(&self, event: Event, config: &Config) -> bool {
+        let is_named = !self.events.is_empty()
+            || !self.what.limited_by().is_empty()
+            || self.required.contains(&event)
+            || self.limits.requires(config, event);
+        self.allows(event) && (is_named || !event.is_on_request())
+    }
+
+    fn takes_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
+        let mut events = scenario.tags.iter().filter_map(|tag| tag.parse::<Event>().ok());
+        if guarantee.starts_with("GEN-") {
+            events.any(|event| self.takes(event, config))
+        } else {
+            self.takes_defaults() || events.any(|event| self.allows(event))
+        }
     }
 
     fn report(&self, run: &Run, arguments: &Arguments) -> Result<(), Problem> {

@@ -7,7 +7,8 @@ use crate::{
     manifest::{Object, ObjectKey},
     redact::Redactor,
     target::{
-        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, ExecOutput, Kill, Link, Loss, Manner, Process, Target, TargetError,
+        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss, Manner, Process, Target,
+        TargetError, Volume,
     },
 };
 use async_trait::async_trait;
@@ -381,6 +382,44 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.new_volumes_belong_to_root().await;
         self.note("new_volumes_belong_to_root", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn room(&self) -> Result<u64, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.room().await;
+        self.note("room", Value::Null, began, &result, |bytes| json!(bytes));
+        result
+    }
+
+    async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
+        self.manner.may("enforce_memory_limits", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.enforce_memory_limits().await;
+        self.note("enforce_memory_limits", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
+        self.manner.may("make_volumes_resizable", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.make_volumes_resizable().await;
+        self.note("make_volumes_resizable", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn volume(&self, container: &ContainerRef, directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.volume(container, directory).await;
+        self.note("volume", json!([container.to_string(), directory]), began, &result, |_| Value::Null);
+        result
+    }
+
+    async fn watch_disk(&self, container: &ContainerRef, directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
+        self.manner.may("watch_disk", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.watch_disk(container, directory).await;
+        self.note("watch_disk", json!([container.to_string(), directory]), began, &result, |_| Value::Null);
         result
     }
 

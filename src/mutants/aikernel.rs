@@ -182,7 +182,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-13",
         what: "appendfsync everysec in the overlay that promises always",
         change: Change::Instead("."),
-        killer: Killer { step: "CONFIG GET \"appendfsync\" with \"always\"", message: "everysec" },
+        killer: Killer {
+            step: "no write that was acknowledged before or during the event is lost",
+            message: "as appendfsync everysec allows",
+        },
     },
     Mutant {
         name: "password-for-everybody",

@@ -2,7 +2,7 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, file, more_options, redis_workload, remove, set},
+    change::{CONTAINER, file, more_options, object, redis_workload, remove, set, set_in_redis, text},
 };
 use serde_json::json;
 
@@ -76,5 +76,38 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "the claim gets a subPath: every restart keeps the data, and this change does not",
         change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/subPath"), json!("redis"))),
         killer: Killer { step: "is kept as far as the manifests promise", message: "looks for its data in /redis" },
+    },
+    Mutant {
+        name: "claim-above-no-data",
+        guarantee: "GEN-10",
+        what: "the claim is mounted at /mnt: what Redis syncs is on no volume",
+        change: Change::Objects(|all| set_in_redis(all, "/volumeMounts/0/mountPath", json!("/mnt"))),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "is on no volume" },
+    },
+    Mutant {
+        name: "limit-below-maxmemory",
+        guarantee: "GEN-11",
+        what: "a memory limit of half of maxmemory",
+        change: Change::Objects(|all| set_in_redis(all, "/resources/limits/memory", json!("256Mi"))),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "OOM-killed" },
+    },
+    Mutant {
+        name: "claim-below-maxmemory",
+        guarantee: "GEN-12",
+        what: "a claim of 32Mi for 512mb of data",
+        change: Change::Objects(|all| {
+            set(object(all, "PersistentVolumeClaim", "redis-data-pvc"), "/spec/resources/requests/storage", json!("32Mi"))
+        }),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "The claim of 32 MiB" },
+    },
+    Mutant {
+        name: "no-time-for-the-snapshot",
+        guarantee: "GEN-13",
+        what: "only snapshots, and one second for the last one",
+        change: Change::Objects(|all| {
+            text(redis_workload(all), &format!("{CONTAINER}/args/2"), "yes", "no")
+                && set(redis_workload(all), "/spec/template/spec/terminationGracePeriodSeconds", json!(1))
+        }),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "killed before it could save" },
     },
 ];

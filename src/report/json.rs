@@ -29,6 +29,9 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         "survival": verdict.survivals(),
         "remarks": verdict.remarks,
     });
+    if let events @ [_, ..] = &run.not_run()[..] {
+        report["not_run"] = json!(events);
+    }
     report["counts"]["blocked"] = verdict.blocked().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
         if let Some(scenario) = guarantee.blocked_by() {

@@ -1,5 +1,6 @@
 //! Shows what became of a run; it knows verdicts and evidence only, and decides nothing.
 
+mod capacity;
 mod causes;
 mod caveats;
 mod change;
@@ -74,6 +75,13 @@ pub struct Run {
 }
 
 impl Run {
+    /// The events that run only on request, if the user chose no events and Redis ran.
+    fn not_run(&self) -> Vec<Happening> {
+        let is_default = self.limited_by.is_empty() && self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
+        let is_left_out = |event: &Happening| event.is_on_request() && self.verdict.events().all(|(_, survival)| survival.event != *event);
+        Happening::ALL.iter().copied().filter(|event| is_default && is_left_out(event)).collect()
+    }
+
     /// The exit code that it makes.
     #[must_use]
     pub fn exit(&self) -> Ending {

@@ -45,7 +45,10 @@ pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
         let is_quoted = |reason: &str| result.findings.iter().any(|&index| findings[index].finding.text.contains(reason));
         let reason = result.reason.filter(|reason| !is_quoted(reason)).map(str::to_owned);
         Row {
-            event: result.compose.map_or_else(|| event.words(), |commands| format!("{commands} ({})", event.words())),
+            event: result
+                .compose
+                .filter(|commands| *commands != event.words())
+                .map_or_else(|| event.words(), |commands| format!("{commands} ({})", event.words())),
             paint: paint(result.worst, result.standing),
             words: words(result.worst, result.standing),
             down: result.down_ms.map(down),
@@ -93,7 +96,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
 /// What else was measured, one line each.
 pub(super) fn details(survival: &Survival) -> Vec<String> {
     // Where earlier writes are lost, the row already shows the larger loss.
-    let in_flight = survival.lost_in_flight().filter(|_| survival.fate != Fate::Loses).map(|writes| {
+    let in_flight = survival.lost_in_flight().filter(|_| !survival.loses_earlier_writes()).map(|writes| {
         let time = if writes.lost_ms < 1000 { format!("{} ms", writes.lost_ms) } else { seconds(Duration::from_millis(writes.lost_ms)) };
         let lost = plural(writes.lost, "write");
         match &writes.allowed_by {
@@ -113,7 +116,8 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
         (None, lost) => format!("rollback: {lost} of {} writes are LOST", survival.acknowledged),
     });
     let failovers = survival.details.failovers.iter().map(failover);
-    restarted.chain(in_flight).chain(failovers).chain(rollback).chain(others).chain(stalled).collect()
+    let capacity = survival.details.capacity.iter().flat_map(|capacity| super::capacity::lines(survival.event, capacity));
+    restarted.chain(in_flight).chain(capacity).chain(failovers).chain(rollback).chain(others).chain(stalled).collect()
 }
 
 fn failover(failover: &Failover) -> String {
@@ -149,6 +153,12 @@ pub(super) fn clients(redis: &Survivals<'_>) -> Option<String> {
     (!ways.is_empty()).then(|| format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")))
 }
 
+/// Names the events that a default run leaves out.
+pub(super) fn not_run(run: &Run) -> Option<String> {
+    let names: Vec<&str> = run.not_run().iter().map(|event| event.name()).collect();
+    (!names.is_empty()).then(|| format!("Not run: {}. Add --event all.", names.join(", ")))
+}
+
 /// The table of each Redis, then the findings; empty where no survival was tried.
 pub(super) fn text(run: &Run, style: &Style) -> String {
     let mut out = String::new();
@@ -174,6 +184,7 @@ pub(super) fn text(run: &Run, style: &Style) -> String {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, wrapped(&clients, 2, room)));
         }
     }
+    out.extend(not_run(run).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, wrapped(&line, 0, room)))));
     out.extend(findings.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)));
     out
 }

@@ -20,6 +20,7 @@ pub(super) fn order(context: &Context<'_>) -> (bool, u8) {
         Some(Kind::RefusesWrites) => 6,
         Some(Kind::NotReady) => 7,
         Some(Kind::MissingPod) => 8,
+        None if matches!(context.symptom.kind, SymptomKind::Limit(_)) => 10,
         _ => 9,
     };
     (!matches!(context.symptom.kind, SymptomKind::Unhealthy(_)), rank)

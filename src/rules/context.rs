@@ -4,9 +4,9 @@ use crate::{
     manifest::{Place, roles::Server},
     rules::{Facts, explanation::Explanation},
     survival::{
-        Event,
+        Capacity, Event,
         observation::{Crash, Fault, Log, Observation, Shard, WriteOutcome},
-        result::{Symptom, SymptomKind},
+        result::{Limit, Symptom, SymptomKind},
         view::{Member, Monitor, Problem, ProblemKind, Topology, View},
     },
 };
@@ -48,6 +48,11 @@ impl<'a> Context<'a> {
 
     pub(super) fn is(&self, kinds: &[ProblemKind]) -> bool {
         self.problem_of(kinds).is_some()
+    }
+
+    /// The event's measurements, if the symptom is that it ran into this limit.
+    pub(super) fn limit(&self, limit: Limit) -> Option<&'a Capacity> {
+        self.observation.capacity.as_ref().filter(|_| self.symptom.kind == SymptomKind::Limit(limit))
     }
 
     pub(super) fn is_not_promoted(&self) -> bool {
@@ -119,7 +124,8 @@ impl<'a> Context<'a> {
             let in_pod = self.view().members.iter().filter(|member| member.pod == problem.pod);
             return in_pod.min_by_key(|member| member.container != problem.container);
         }
-        let pod = self.shard().map(|shard| &shard.pod).or_else(|| Some(&self.fault()?.master))?;
+        let at_limit = self.observation.faults.last().filter(|_| matches!(self.symptom.kind, SymptomKind::Limit(_)));
+        let pod = self.shard().map(|shard| &shard.pod).or_else(|| Some(&self.fault()?.master)).or_else(|| at_limit?.pods.first())?;
         self.observation.before.view.members.iter().find(|member| member.pod == *pod && !member.is_sentinel)
     }
 

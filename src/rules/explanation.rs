@@ -70,6 +70,15 @@ impl Explanation {
         Self { predicted: true, ..self }
     }
 
+    pub(super) fn predicted_if(self, predicted: bool) -> Self {
+        Self { predicted, ..self }
+    }
+
+    /// Names the event that would show it.
+    pub(super) fn of_event(self, event: Event) -> Self {
+        Self { event: Some(event), ..self }
+    }
+
     pub(super) fn cause(&self) -> Cause {
         self.released.clone().unwrap_or_else(|| Cause { text: self.why.clone(), place: self.place.clone().filter(|place| place.line > 0) })
     }

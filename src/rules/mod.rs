@@ -96,7 +96,13 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
         for warning in (rule.predict)(facts).into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
             let is_known = findings[..confirmed].iter().any(|known| known.id == rule.id && known.subject == warning.subject);
             // At an upgrade the settings that were read are those of the old manifests.
-            if !is_known && (warning.event.is_none() && observation.event != Some(Event::Upgrade) || warning.event == observation.event) {
+            let is_due = match warning.event {
+                // An event that runs only on request is predicted where it has not run.
+                Some(event) if event.is_on_request() && observation.event == Some(event) => observation.skipped.is_some(),
+                Some(event) if !event.is_on_request() => observation.event == Some(event),
+                _ => observation.event != Some(Event::Upgrade),
+            };
+            if !is_known && is_due {
                 add(&mut findings, warning.into_finding(rule, ""));
             }
         }

@@ -3,7 +3,7 @@
 use crate::{
     manifest::{ManifestSet, Roles},
     rules::{Facts, diagnose},
-    survival::{check::check, observation::Observation, topology::Expected, view::State},
+    survival::{Capacity, Severity, check::check, observation::Observation, topology::Expected, view::State},
 };
 use std::{fs, path::Path};
 
@@ -68,4 +68,43 @@ fn an_isolated_master_may_lose_writes_for_min_replicas_max_lag_and_no_longer() {
     assert_eq!(allowed_by(&observation).as_deref(), Some("min-replicas-max-lag"));
     observation.shards[0].config.insert("min-replicas-max-lag".into(), "1".into());
     assert_eq!(allowed_by(&observation), None);
+}
+
+/// The worst symptom after a change to the measurements.
+fn worst(set: &str, event: &str, change: impl FnOnce(&mut Capacity)) -> Option<Severity> {
+    let mut observation = recorded(set, event);
+    change(observation.capacity.as_mut().expect("measurements"));
+    check(&observation).symptoms.iter().map(|symptom| symptom.severity).max()
+}
+
+#[rstest::rstest]
+#[case(6000, Severity::Error)]
+#[case(5900, Severity::Untested)]
+fn a_probe_that_kills_a_loading_redis_is_an_error_only_with_a_margin_in_cpu_time(#[case] cpu_ms: u64, #[case] severity: Severity) {
+    assert_eq!(worst("probe-loading", "restart-at-capacity", |capacity| capacity.load_cpu_ms = Some(cpu_ms)), Some(severity));
+}
+
+#[rstest::rstest]
+#[case(Some(false), 6000, Some(Severity::Error))]
+#[case(Some(false), 3000, Some(Severity::Warning))]
+#[case(Some(false), 2000, None)]
+#[case(None, 6000, Some(Severity::Warning))]
+#[case(Some(true), 6000, None)]
+fn a_sample_predicts_a_kill_if_the_probe_fails_while_redis_loads(
+    #[case] passes: Option<bool>,
+    #[case] cpu_ms: u64,
+    #[case] severity: Option<Severity>,
+) {
+    let predict = |capacity: &mut Capacity| {
+        capacity.probes = vec![crate::survival::Probe { kind: "liveness".into(), passes, allows_ms: 4000 }];
+        (capacity.predicted_for_bytes, capacity.load_cpu_ms) = (Some(1 << 36), Some(cpu_ms));
+    };
+    assert_eq!(worst("control-single", "restart-at-capacity", predict), severity);
+}
+
+#[test]
+fn a_power_cut_may_lose_no_write_with_appendfsync_always() {
+    let mut observation = recorded("power-cut", "power-cut");
+    observation.shards[0].config.insert("appendfsync".into(), "always".into());
+    assert_eq!(check(&observation).symptoms.iter().map(|symptom| symptom.severity).max(), Some(Severity::Error));
 }

@@ -180,6 +180,9 @@ impl Stage {
         self.unrecorded = Some(Arc::clone(&target));
         let target: Arc<dyn Target> = Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
+        if self.case.injected().any(|event| event == crate::survival::Event::DiskFull) {
+            target.make_volumes_resizable().await?;
+        }
         Ok(target)
     }
 

@@ -1,5 +1,6 @@
 //! The survival engine: finds a deployment's topology, injects an event while clients write, records what happens, and checks the record.
 
+pub(crate) mod capacity;
 pub(crate) mod check;
 pub(crate) mod deployment;
 pub(crate) mod events;
@@ -15,6 +16,7 @@ mod deadline;
 mod replies;
 
 use crate::{fault::FaultError, target::TargetError, traffic::TrafficError};
+pub use capacity::{Capacity, Probe, WhenFull};
 pub use events::Event;
 pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 

@@ -1,7 +1,7 @@
 //! Everything that one run recorded. It is plain data, so a saved observation can be checked again without a cluster.
 
 use super::{
-    Event,
+    Capacity, Event,
     persistence::Persistence,
     result::Rollback,
     view::{Problem, Topology, View},
@@ -48,6 +48,7 @@ pub(crate) struct Observation {
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
     pub(crate) upgrade: Option<Upgrade>,
+    pub(crate) capacity: Option<Capacity>,
 }
 
 /// What only the event `upgrade` records. The observation's `before` and `shards` are of the old manifests, its `after` of the new.

@@ -151,10 +151,28 @@ pub(crate) enum SymptomKind {
     SameStandIn,
     /// An upgrade kept the data, and its rollback does not.
     RollbackFails,
+    /// A limit of the manifests is too tight for the data that they allow.
+    Limit(Limit),
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
     /// A part of the deployment did not run.
     LeftOut {
         part: usize,
     },
+}
+
+/// What a full data set, or a full volume, runs into.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Memory,
+    /// A save failed, and the volume had space.
+    Save,
+    Claim,
+    GracePeriod,
+    /// A startup or liveness probe gives up before Redis has loaded.
+    LoadingTime,
+    /// A Service sent clients to a Redis that was loading.
+    Readiness,
+    /// The liveness probe restarted Redis because its volume was full.
+    Liveness,
 }

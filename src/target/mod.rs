@@ -2,6 +2,8 @@
 
 mod accepted;
 mod capability;
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
+mod capacity;
 #[cfg(feature = "docker")]
 pub mod docker;
 #[cfg(test)]
@@ -29,6 +31,7 @@ use crate::{
 pub(crate) use accepted::{Refusal, apply_accepted};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
+pub use capacity::{Disk, Volume};
 pub use links::{Link, Loss};
 pub use manner::Manner;
 pub use obstacle::{Obstacle, RESTARTS, hopeless};
@@ -312,6 +315,31 @@ pub trait Target: Send + Sync {
             reason: "its storage makes directories that everybody may write".into(),
         }
         .into())
+    }
+
+    /// The bytes of memory and of disk that are free for data. Unsupported where the nodes are not on this machine.
+    async fn room(&self) -> Result<u64, TargetError> {
+        Err(capacity::no_room())
+    }
+
+    /// From now on a container that exceeds its memory limit is killed, even if only polling can show that.
+    async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
+        self.capability(Capability::MemoryLimit).await
+    }
+
+    /// From now on each new volume is a file system of its own. Its files count as memory, so memory limits are lifted.
+    async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
+        Err(capacity::no_volume_size())
+    }
+
+    /// The resizable volume that holds this directory of a running container.
+    async fn volume(&self, _container: &ContainerRef, _directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+        Err(capacity::no_volume_size())
+    }
+
+    /// Watches the volume that holds this directory. When the pod's processes have ended, what they did not sync is dropped.
+    async fn watch_disk(&self, _container: &ContainerRef, _directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
+        Err(Unsupported { capability: Capability::PowerLoss, reason: "a killed process keeps its node's page cache".into() }.into())
     }
 
     /// The command line with which a person opens a shell in the running container, from a terminal outside of this program.

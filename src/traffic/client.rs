@@ -4,7 +4,7 @@ use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
         DISTRUSTED, met_nobody,
-        wire::{Address, Answer, Bytes, HttpCall, Limits, Load, Op, Pipeline, Reply, Tally, Value, Wanted, What},
+        wire::{Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Pipeline, Reply, Tally, Value, Wanted, What},
     },
     link::{Link, Records},
 };
@@ -224,6 +224,21 @@ impl Client {
         match self.link.ask(doing, op).await?.only(LOAD).await? {
             What::Tally(tally) => Ok(tally),
             other => Err(unexpected("a load", &other)),
+        }
+    }
+
+    /// Writes these batches of keys, or only counts their keys.
+    pub(crate) async fn fill(
+        &self,
+        endpoint: &Endpoint,
+        prefix: &str,
+        batches: std::ops::Range<u64>,
+        only_count: bool,
+    ) -> Result<Tally, TrafficError> {
+        let fill = Fill { address: self.seen(endpoint), prefix: prefix.into(), batches, only_count, limits: Limits::PATIENT };
+        match self.link.ask(format!("filling {endpoint}"), Op::Fill(fill)).await?.only(LOAD).await? {
+            What::Tally(tally) => Ok(tally),
+            other => Err(unexpected("a fill", &other)),
         }
     }
 

@@ -182,7 +182,7 @@ struct Seen {
     untested: bool,
     /// The user has accepted all that the run proved.
     accepted: bool,
-    /// The event exists only for deployments with several pods.
+    /// The event exists only for deployments with several pods, or runs only on request.
     optional: bool,
     /// It is optional and cannot be tried here, unlike other events of this Redis.
     inapplicable: bool,
@@ -224,6 +224,8 @@ impl Seen {
             Turn::Worse if self.is(Event::PodForceDeleted) && self.errors.is_empty() && self.observed == ["pods-overlap"] => Turn::AsBad,
             _ if self.errors.is_empty() => turn,
             _ if has_new_error && !was_hidden => Turn::Worse,
+            // Whether a Redis comes back from the same error at a limit is a matter of timing.
+            Turn::Worse if !has_new_error && Event::ALL.iter().any(|event| event.is_on_request() && self.is(*event)) => Turn::AsBad,
             Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
             _ if has_new_error => turn,
             _ if before.is_none() => Turn::NewAndBad,
@@ -267,6 +269,9 @@ impl Changes {
                 // An isolated master gets writes for seconds, so a new cause of loss there is no accident of timing.
                 let is_looser = |old: &Seen| seen.is(Event::MasterIsolated) && old.observed.is_empty() && !seen.observed.is_empty();
                 let turn = if turn == Turn::Same && old.is_some_and(is_looser) { Turn::Worse } else { turn };
+                let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
+                let syncs_less = shows(&seen, "appendfsync-no") && old.is_some_and(|old| shows(old, "appendfsync-everysec"));
+                let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
                 let findings = seen.findings.iter().map(|index| indices[*index]).collect();
                 self.changes.push(seen.into_change(system, before, turn, findings));
             }
@@ -405,7 +410,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             // The result of a stalled machine says nothing about the change.
             let is_broken = result.standing == Standing::Broken;
             let reason = result.reason.or(result.details.stalled.as_deref().filter(|_| is_broken));
-            let optional = event.spec().needs.has_several_pods();
+            let optional = event.spec().needs.has_several_pods() || event.is_on_request();
             let proven = || own().filter(|finding| finding.basis == Basis::Observed);
             all.push(Seen {
                 key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),

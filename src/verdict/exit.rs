@@ -206,7 +206,7 @@ impl Verdict {
             return Ending::new(Exit::Undecided, reason);
         }
         let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
-        let lost = if self.events().any(|(_, survival)| survival.fate == Fate::Loses) {
+        let lost = if self.events().any(|(_, survival)| survival.loses_earlier_writes()) {
             Some("writes are lost, but the manifests promise to keep none of them".to_owned())
         } else {
             self.naming("the last writes are lost at", |_, survival| survival.lost_in_flight().is_some())

@@ -157,6 +157,9 @@ impl Verdict {
         let mut all = scenario.findings();
         let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else { return all };
         let mut events = self.events().filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
+        // An event that has run replaces what was predicted for it.
+        let has_run = |event| event != survival.event && events.clone().any(|(_, its)| its.event == event && its.fate != Fate::NotTried);
+        all.retain(|finding| !matches!(finding.events[..], [event] if event.is_on_request() && finding.basis == Basis::Predicted && has_run(event)));
         let untested = matches!(scenario.outcome, Outcome::Skipped { .. })
             || events.all(|(other, its)| its.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken);
         if untested && all.iter().all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none()) {

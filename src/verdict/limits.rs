@@ -37,7 +37,7 @@ fn outage(survival: &Survival, limit: Duration) -> Measured {
 
 fn loss(survival: &Survival, limit: Duration) -> Measured {
     match survival.details.in_flight.as_ref().map(|writes| (writes.lost, Duration::from_millis(writes.lost_ms))) {
-        _ if survival.fate == Fate::Loses => Measured::Exceeded("writes made before the event are lost".into()),
+        _ if survival.loses_earlier_writes() => Measured::Exceeded("writes made before the event are lost".into()),
         Some((1.., _)) if limit.is_zero() => Measured::Exceeded("writes made during the event are lost".into()),
         Some((1.., time)) if time > limit => Measured::TooLong(format!("{time:?} of writes are lost")),
         Some(_) => Measured::Within,

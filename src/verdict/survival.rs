@@ -5,7 +5,7 @@ use super::{
     finding::{Finding, Severity},
 };
 use crate::manifest::Place;
-pub use crate::survival::{Event, Failover, Fate, InFlight, Rollback};
+pub use crate::survival::{Capacity, Event, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -82,6 +82,9 @@ pub struct Details {
     /// The workloads that an upgrade had to restart, because the change itself does not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
+    /// What an event at a limit measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<Capacity>,
     /// How clients connected: `Service redis`, `the Sentinels`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<String>,
@@ -104,6 +107,11 @@ impl Survival {
     /// The writes made during the event, if any of them is lost.
     pub(crate) fn lost_in_flight(&self) -> Option<&InFlight> {
         self.details.in_flight.as_ref().filter(|writes| writes.lost > 0)
+    }
+
+    /// Whether writes made before the event are lost. At an event on request, `lost` counts the others too.
+    pub(crate) fn loses_earlier_writes(&self) -> bool {
+        self.fate == Fate::Loses && !(self.event.is_on_request() && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost))
     }
 
     /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings allow.
@@ -181,7 +189,7 @@ impl Outcome<'_> {
 
 impl Verdict {
     /// The scenarios that are about an event, each with its record.
-    pub(crate) fn events(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> {
+    pub(crate) fn events(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.survival.as_deref()?)))
     }
 

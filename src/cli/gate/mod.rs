@@ -1,6 +1,7 @@
 //! `gate`: runs the manifests as they were before a change and as they are after it, and reports what got worse.
 
 mod coverage;
+mod limits;
 mod moved;
 mod past;
 mod releases;
@@ -11,6 +12,7 @@ mod version;
 
 use super::{
     Arguments, Problem,
+    events::{self, Choice},
     output::{print, tell},
     progress::cancelled_by_signals,
     report_file::{ReportFile, among},
@@ -60,8 +62,8 @@ pub(super) struct Gate {
     pub(super) what: What,
 
     /// Compare only this event, such as pod-deleted. Can be repeated.
-    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = super::verify::events())]
-    events: Vec<Event>,
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    events: Vec<Choice>,
 
     /// Exit with 1 also if something is as bad as it was before.
     #[arg(long)]
@@ -88,7 +90,7 @@ pub(super) struct Gate {
 struct Asked<'a> {
     what: What,
     config: Option<PathBuf>,
-    events: &'a [Event],
+    events: &'a [Choice],
     here: &'a Path,
 }
 
@@ -229,7 +231,7 @@ impl Gate {
             }
             changes.add(&set.name, &before, &after);
             changes.add_upgrade(&set.name, &before, &upgrade);
-            if self.events == [Event::Upgrade] && changes.changes.iter().all(|change| change.system != set.name) {
+            if self.events == [Choice::One(Event::Upgrade)] && changes.changes.iter().all(|change| change.system != set.name) {
                 changes.undecided.push(format!("{} changed, and no upgrade could be tried on it; run gate without --event", set.name));
             }
             if accepted.iter().all(|entry| entry.finding != "volume-replaced") {
@@ -258,7 +260,8 @@ impl Gate {
     /// The command that makes the same comparison.
     fn command(&self, arguments: &Arguments) -> String {
         let options = self.what.options_with(arguments.config.as_deref(), true);
-        let events = self.events.iter().flat_map(|event| ["--event", event.name()]);
+        let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
+        let events = events.iter().flat_map(|event| ["--event", event]);
         let variables = self.variables.iter().flat_map(|name| ["--env", name]);
         let flags = [("--strict", self.strict), ("--staged", self.staged), ("--trust-change", self.trust_change)];
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));

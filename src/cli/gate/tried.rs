@@ -1,7 +1,7 @@
 //! Runs `verify` in a version of the files, unless the same was run before.
 
 use super::{
-    super::{Problem, target::is_without_registries},
+    super::{Problem, events::Choice, target::is_without_registries},
     Asked, past,
     sets::Set,
     version::Version,
@@ -10,7 +10,7 @@ use crate::verdict::{ScenarioResult, Verdict, survival::Event};
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Deserialize;
-use std::{env, fs, path::Path, process::Stdio};
+use std::{collections::BTreeMap, env, fs, path::Path, process::Stdio};
 use tokio::process::Command;
 
 /// Upgrades that run on this machine at the same time, each in a process of its own.
@@ -68,7 +68,8 @@ fn cache_unless_pull_failed(key: &str, verdict: &Verdict) {
 
 /// Applies the set as it is after the change over the set as it was.
 async fn upgrade(version: &Version, set: &Set, asked: &Asked<'_>) -> Result<Verdict, Problem> {
-    let is_asked = (asked.events.is_empty() || asked.events.contains(&Event::Upgrade)) && asked.what.takes("GEN-9");
+    let is_asked =
+        (asked.events.is_empty() || asked.events.iter().any(|choice| choice.includes(Event::Upgrade))) && asked.what.takes("GEN-9");
     let [Some(old), Some(new)] = &set.states else { return Ok(Verdict::default()) };
     if !is_asked || old.needed.hashes() == new.needed.hashes() {
         return Ok(Verdict::default());
@@ -99,31 +100,43 @@ async fn upgrade(version: &Version, set: &Set, asked: &Asked<'_>) -> Result<Verd
 /// What each set came to in a version.
 async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>) -> Result<Vec<Verdict>, Problem> {
     let (side, what) = (version.side, version.what(asked));
-    let events: Vec<&Event> = asked.events.iter().filter(|event| **event != Event::Upgrade).collect();
-    if events.is_empty() && !asked.events.is_empty() {
+    let named: Vec<Choice> = asked.events.iter().copied().filter(|choice| *choice != Choice::One(Event::Upgrade)).collect();
+    if named.is_empty() && !asked.events.is_empty() {
         return Ok(vec![Verdict::default(); sets.len()]);
     }
-    let events = events.iter().flat_map(|event| ["--event".to_owned(), event.to_string()]);
-    let options: Vec<String> = what.options(asked.config.as_deref()).into_iter().chain(events).collect();
+    let options_of = |set: &Set| -> Vec<String> {
+        let mut events = named.clone();
+        if (named.is_empty() || named.contains(&Choice::Default)) && asked.what.limited_by().is_empty() {
+            events.extend(set.touched_events().into_iter().map(Choice::One));
+            events.extend((named.is_empty() && !events.is_empty()).then_some(Choice::Default));
+        }
+        let events = events.into_iter().flat_map(|event| ["--event".to_owned(), event.to_string()]);
+        what.options(asked.config.as_deref()).into_iter().chain(events).collect()
+    };
     // A pull changes what the images of the cache are, and with them the key.
-    let key = |set: &Set| Some(past::key(&set.states[side].as_ref()?.places, &options));
-    let known = |set: &Set| key(set).map_or_else(|| Some(Verdict::default()), |key| past::read(&key));
-    let mut verdicts: Vec<Option<Verdict>> = sets.iter().map(known).collect();
-    let missing: Vec<usize> = (0..sets.len()).filter(|&index| verdicts[index].is_none()).collect();
-    let names: Vec<&String> = missing.iter().filter_map(|&index| sets[index].names[side].as_ref()).collect();
-    if !names.is_empty() {
+    let key = |set: &Set, options: &[String]| Some(past::key(&set.states[side].as_ref()?.places, options));
+    let (mut verdicts, mut missing) = (Vec::new(), BTreeMap::<Vec<String>, Vec<(usize, &String)>>::new());
+    for (index, set) in sets.iter().enumerate() {
+        let options = options_of(set);
+        let known = key(set, &options).map_or_else(|| Some(Verdict::default()), |key| past::read(&key));
+        if let (None, Some(name)) = (&known, &set.names[side]) {
+            missing.entry(options).or_default().push((index, name));
+        }
+        verdicts.push(known.unwrap_or_default());
+    }
+    for (options, group) in missing {
+        let names: Vec<&String> = group.iter().map(|(_, name)| *name).collect();
         let report = run(version, &names, &options, &what.evidence).await?;
         let scenarios: Vec<ScenarioResult> = report.guarantees.into_iter().flat_map(|guarantee| guarantee.scenarios).collect();
-        for (&index, &name) in missing.iter().zip(&names) {
+        for (index, name) in group {
             let scenarios = scenarios.iter().filter(|scenario| scenario.system == *name).cloned().collect();
-            let verdict = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.run.interrupted };
-            if let Some(key) = key(&sets[index]) {
-                cache_unless_pull_failed(&key, &verdict);
+            verdicts[index] = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.run.interrupted };
+            if let Some(key) = key(&sets[index], &options) {
+                cache_unless_pull_failed(&key, &verdicts[index]);
             }
-            verdicts[index] = Some(verdict);
         }
     }
-    Ok(verdicts.into_iter().flatten().collect())
+    Ok(verdicts)
 }
 
 async fn run(version: &Version, names: &[&String], options: &[String], evidence: &Path) -> Result<Report, Problem> {

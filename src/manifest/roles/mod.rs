@@ -1,6 +1,7 @@
 //! Who is who in a set: Redis, Sentinel, exporter and client, found from what objects say and never from what they are called.
 
 mod around;
+mod capacity;
 mod clients;
 mod conf;
 mod data;

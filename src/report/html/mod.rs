@@ -225,6 +225,7 @@ fn survivals(run: &Run) -> Markup {
                     }
                 } }
                 @if let Some(clients) = survival::clients(&redis) { p.quiet { (clients) } }
+                @if let Some(events) = survival::not_run(run) { p.quiet { (events) } }
             }
         }
         @if !findings.is_empty() {

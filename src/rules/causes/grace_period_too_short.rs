@@ -1,6 +1,9 @@
 //! The grace period ends before Redis has saved.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation, logs},
+    survival::result::Limit,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "grace-period-too-short",
@@ -11,6 +14,10 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if context.limit(Limit::GracePeriod).is_some() {
+        let explanation = context.explain("the grace period may end before Redis has saved a full data set").predicted();
+        return Some(advise(context, explanation));
+    }
     context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
     context.observation.faults.iter().find(|fault| fault.outlived_grace)?;
     context.observation.event.filter(|event| event.spec().graceful)?;
@@ -18,8 +25,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .old_log()
         .filter(|log| logs::final_save(log).is_none() && logs::find(log, &["Error trying to save", "ready to exit"]).is_none())?;
     let line = logs::find(log, &["Received SIGTERM", "Saving the final RDB", "Waiting for replicas"])?;
-    let explanation = context.explain(KILLED).at(context.field("terminationGracePeriodSeconds")).quote(line);
-    Some(if context.facts.is_compose(context.server()) { explanation.fix("Raise `stop_grace_period`.") } else { explanation })
+    Some(advise(context, context.explain(KILLED).quote(line)))
+}
+
+fn advise(context: &Context<'_>, explanation: Explanation) -> Explanation {
+    let explanation = explanation.at(context.field("terminationGracePeriodSeconds"));
+    if context.facts.is_compose(context.server()) { explanation.fix("Raise `stop_grace_period`.") } else { explanation }
 }
 
 pub(super) const KILLED: &str = "Redis was killed before it could save: SIGTERM did not end it within its grace period";

@@ -3,6 +3,9 @@
 mod acl_blocks_transaction_replay;
 mod append_only_file_ignored;
 mod append_only_ignores_snapshot;
+mod appendfsync_everysec;
+mod appendfsync_no;
+mod claim_too_small;
 mod clients_cannot_connect;
 mod cluster_node_loses_identity;
 mod cluster_not_formed;
@@ -17,10 +20,12 @@ mod data_on_no_volume;
 mod data_on_temporary_volume;
 mod data_path_changed;
 mod empty_master_wipes_replicas;
+mod eviction_drops_data;
 mod grace_period_too_short;
 mod image_change_not_tested;
 mod image_not_available;
 mod independent_masters;
+mod memory_unbounded;
 mod no_automatic_failover;
 mod no_master;
 mod no_promotable_replica;
@@ -31,9 +36,11 @@ mod pod_not_created;
 mod pod_unschedulable;
 mod pod_without_controller;
 mod pods_overlap;
+mod probe_kills_on_full_volume;
 mod probe_kills_redis;
 mod protected_mode;
 mod readiness_probe_fails;
+mod ready_while_loading;
 mod replica_cannot_connect;
 mod replica_cannot_log_in;
 mod rollback_loses_data;
@@ -63,6 +70,12 @@ pub(super) const RULES: &[Rule] = &[
     update_refused::RULE,
     image_change_not_tested::RULE,
     rollback_loses_data::RULE,
+    eviction_drops_data::RULE,
+    claim_too_small::RULE,
+    probe_kills_on_full_volume::RULE,
+    ready_while_loading::RULE,
+    appendfsync_everysec::RULE,
+    appendfsync_no::RULE,
     old_data_not_persistent::RULE,
     data_format_unreadable::RULE,
     volume_replaced::RULE,
@@ -111,4 +124,5 @@ pub(super) const RULES: &[Rule] = &[
     config_file_not_read::RULE,
     setting_without_effect::RULE,
     variable_without_effect::RULE,
+    memory_unbounded::RULE,
 ];

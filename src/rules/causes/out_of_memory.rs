@@ -1,19 +1,33 @@
 //! The kernel kills a container that exceeds its memory limit.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
-    survival::view::ProblemKind,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::{
+        Event,
+        capacity::size,
+        result::{Limit, SymptomKind},
+        view::ProblemKind,
+    },
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "out-of-memory",
     explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for buffers and for the fork that saves.",
     fix: "Raise the memory limit, or keep less data.",
+    predict,
     confirm,
     ..Rule::UNKNOWN
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let observation = context.observation;
+    let is_consequence = observation.is_oom_killed() && matches!(context.symptom.kind, SymptomKind::NotRecovered(_));
+    if let Some(capacity) = context.limit(Limit::Memory).or(observation.capacity.as_ref().filter(|_| is_consequence)) {
+        let verb = if observation.is_oom_killed() { "Redis is OOM-killed" } else { "Redis would be OOM-killed" };
+        let child = observation.logs.iter().find_map(|log| logs::find(log, &["terminated by signal 9"]));
+        let explanation = explain(context.explain(verb), context.facts, capacity.maxmemory_bytes, capacity.memory_limit_bytes?);
+        return Some(explanation.quote(child).predicted_if(!observation.is_oom_killed()));
+    }
     context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady]).filter(|_| context.is_down())?;
     context.member()?.last_exit.as_ref().filter(|(reason, _)| reason == "OOMKilled")?;
     Some(
@@ -21,4 +35,28 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             .explain(format!("the container {} runs out of memory: OOMKilled", context.server().id.name))
             .at(context.field("resources/limits/memory")),
     )
+}
+
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let Some((maxmemory, limit)) = facts.redis.maxmemory().zip(facts.redis.memory_limit(facts.set)) else { return Vec::new() };
+    if maxmemory.is_some_and(|maxmemory| maxmemory < limit / 10 * 9) {
+        return Vec::new();
+    }
+    vec![explain(Explanation::new(&facts.redis.server, "Redis may be OOM-killed"), facts, maxmemory, limit).of_event(Event::MemoryFull)]
+}
+
+fn explain(start: Explanation, facts: &Facts<'_>, maxmemory: Option<u64>, limit: u64) -> Explanation {
+    let server = facts.server(&start.subject, &facts.redis.server.id.name);
+    let (sizes, fix) = match maxmemory {
+        Some(bytes) => (
+            format!("maxmemory is {} and the memory limit is {}", size(bytes), size(limit)),
+            format!("Raise the memory limit to {}Mi, or lower `maxmemory` to {}mb.", bytes.div_ceil(1 << 19), limit >> 21),
+        ),
+        None => (
+            format!("the memory limit is {} and maxmemory is not set", size(limit)),
+            format!("Set `maxmemory {}mb`. Check first that the data fits: Redis refuses writes above it.", limit >> 21),
+        ),
+    };
+    let why = format!("{} when it is full: {sizes}", start.why);
+    Explanation { why, ..start }.at(facts.field(server, "resources/limits/memory")).fix(fix)
 }

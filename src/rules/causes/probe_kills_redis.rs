@@ -2,7 +2,7 @@
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation, logs},
-    survival::view::ProblemKind,
+    survival::{result::Limit, view::ProblemKind},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -15,6 +15,13 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if let Some(probe) = context.limit(Limit::LoadingTime).and_then(|capacity| capacity.probe_against_loading()) {
+        let kill = context.observation.warnings.iter().find(|warning| warning.message.contains(&format!("failed {} probe", probe.kind)));
+        let verb = if kill.is_some() { "kills" } else { "may kill" };
+        let explanation = context.explain(format!("the {} probe {verb} Redis while it loads a full data set", probe.kind));
+        let explanation = explanation.at(context.field(&format!("{}Probe", probe.kind))).quote(kill.map(|kill| kill.message.as_str()));
+        return Some(advise(context, explanation.predicted_if(kill.is_none()), &probe.kind));
+    }
     context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
     // With any other exit code the process failed by itself.
     let member = context.member().filter(|member| matches!(member.last_exit, None | Some((_, 0 | 137 | 143))))?;
@@ -32,12 +39,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         if loading { " while it loads its data" } else { "" }
     );
     let explanation = context.explain(why).at(context.field(&format!("{probe}Probe"))).quote(warning.message.as_str());
-    Some(match (loading, context.field("startupProbe")) {
-        (false, _) => explanation.fix("Check the probe's command, port and password, and the time that it allows."),
-        (true, Some(_)) if probe == "startup" => {
-            explanation.fix("Raise the `failureThreshold` of the startup probe to cover the loading time.")
-        }
-        (true, Some(_)) => explanation.fix("Let the startup probe pass only when Redis answers `PONG`."),
-        (true, None) => explanation,
-    })
+    if loading {
+        return Some(advise(context, explanation, probe));
+    }
+    Some(explanation.fix("Check the probe's command, port and password, and the time that it allows."))
+}
+
+fn advise(context: &Context<'_>, explanation: Explanation, probe: &str) -> Explanation {
+    match context.field("startupProbe") {
+        Some(_) if probe == "startup" => explanation.fix("Raise the `failureThreshold` of the startup probe to cover the loading time."),
+        Some(_) => explanation.fix("Let the startup probe pass only when Redis answers `PONG`."),
+        None => explanation,
+    }
 }

@@ -79,6 +79,12 @@ async fn users_are_kept_apart(world: &mut World) -> Step {
     Ok(world.stage.target().await?.capability(crate::target::Capability::RunAsUser).await?)
 }
 
+/// Requires a target that can drop what was not synced. Elsewhere the scenario counts as not proven.
+#[given("the power can be cut")]
+async fn the_power_can_be_cut(world: &mut World) -> Step {
+    Ok(world.stage.target().await?.capability(crate::target::Capability::PowerLoss).await?)
+}
+
 /// Requires a target that kills containers above their memory limit. Elsewhere the scenario counts as not proven.
 #[given("memory limits are enforced")]
 async fn memory_limits_are_enforced(world: &mut World) -> Step {

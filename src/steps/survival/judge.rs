@@ -84,7 +84,10 @@ impl World {
             Severity::Warning => Ok(()),
         };
         let Some(event) = self.stage.case.event() else {
-            decisive().filter(|_| verdict.is_ok()).for_each(|finding| self.stage.note(&finding.text));
+            let is_of_another_event = |events: &[Event]| events.iter().any(|event| Some(*event) != observation.event);
+            decisive()
+                .filter(|finding| verdict.is_ok() && !is_of_another_event(&finding.events))
+                .for_each(|finding| self.stage.note(&finding.text));
             checked.down_ms.into_iter().for_each(|ms| self.stage.note(format!("clients could not write for {ms} ms")));
             return verdict;
         };
@@ -103,6 +106,7 @@ impl World {
                 rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
                 restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
                 clients: Some(observation.route.clone()).filter(|route| !route.is_empty()),
+                capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
                 stalled: observation.stall.clone(),
                 findings,
                 ..Details::default()

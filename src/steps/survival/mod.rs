@@ -86,7 +86,7 @@ async fn it_happens(world: &mut World, event: String) -> Step {
     }
     world.trial.recovered().await?;
     let run = world.engine().await?;
-    if event.spec().destroys == Destroys::Container {
+    if event.spec().destroys == Destroys::Container && !event.is_on_request() {
         world.fault.ended = run.victims().first().map(|victim| Instance::of(&run.deployment.pod(victim).json, &victim.container));
     }
     let earlier = run.observation.borrow().faults.len();
@@ -131,4 +131,25 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
         }
     }
     if by_engine.is_some() { world.judge(&run).await } else { Ok(()) }
+}
+
+/// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
+#[then("no write that was acknowledged before or during the event is lost")]
+async fn no_write_is_lost(world: &mut World) -> Step {
+    let run = world.trial.run.clone().filter(|run| run.observation.borrow().event.is_some());
+    let run = run.ok_or_else(|| Failure::broken("this step needs an event: When \"power-cut\" happens to it"))?;
+    if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
+        world.judge(&run).await?;
+    }
+    let checked = survival::check::check(&run.observation.borrow());
+    match checked.in_flight.filter(|writes| writes.lost > 0) {
+        Some(writes) => {
+            let allowed = writes.allowed_by.map(|setting| format!(", as {setting} allows")).unwrap_or_default();
+            Err(Failure::violated(format!("the last {} acknowledged writes are lost ({} ms){allowed}", writes.lost, writes.lost_ms)))
+        }
+        None if checked.lost > 0 => {
+            Err(Failure::violated(format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged)))
+        }
+        None => Ok(()),
+    }
 }

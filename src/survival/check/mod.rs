@@ -1,5 +1,6 @@
 //! Judges an observation. It is a pure function, so recorded observations test it.
 
+mod capacity;
 mod writes;
 
 #[cfg(test)]
@@ -41,6 +42,9 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         checked.recovery(observation, &after.problems);
         checked.data(observation, event);
         checked.in_flight(observation, event);
+        if let Some(capacity) = &observation.capacity {
+            checked.capacity(observation, capacity);
+        }
         let outages: Option<Vec<u64>> = (0..observation.faults.len()).map(|fault| observation.outage(fault)).collect();
         checked.down_ms = outages.and_then(|outages| outages.into_iter().max());
         checked.failovers = (0..observation.faults.len()).filter_map(|fault| observation.failover(fault)).collect();
@@ -214,6 +218,7 @@ impl Checked {
                     let replicated =
                         (observation.promises_failover() && had_copy).then(|| "a replica had the data and could take over".to_owned());
                     let promise = shard.persistence.promise(event).or(replicated).or_else(|| observation.kept_on_node(shard));
+                    let promise = promise.filter(|_| observation.setting_that_drops_data().is_none());
                     let text =
                         promise.as_ref().map_or_else(|| read.summary.clone(), |promise| format!("{promise}, and yet: {}", read.summary));
                     self.report(SymptomKind::Lost { shard: index }, promise.is_some(), text);

@@ -71,7 +71,11 @@ impl Observation {
         // Replication loses writes only when a replica is promoted.
         let was_replica = |pod: &String| self.before.view.replicas().any(|(replica, _)| replica.pod == *pod);
         let promoted = self.views.iter().any(|view| view.masters().any(|(master, _)| was_replica(&master.pod)));
+        let is_unsynced = self.capacity.as_ref().is_some_and(|capacity| capacity.dropped_bytes.is_some())
+            && shard.persistence.append_only
+            && fsync != "always";
         let mut allowances = Vec::from_iter(match (promoted, overlaps) {
+            _ if is_unsynced => Some(allow(&format!("appendfsync {fsync}"), if fsync == "no" { u64::MAX } else { LAG_MS }, true)),
             (true, true) if self.topology == Topology::Cluster => {
                 Some(allow("cluster-node-timeout", 2 * number("cluster-node-timeout", 15_000) + LAG_MS, false))
             }
@@ -92,6 +96,7 @@ impl Observation {
                 (event.spec().destroys == Destroys::Pod && !event.spec().disruptive).then(|| allow("a forced deletion", LAG_MS, false))
             }
         });
+        allowances.splice(..0, self.setting_that_drops_data().map(|setting| allow(&setting, u64::MAX, true)));
         if shard.persistence.promise(event).is_none() {
             allowances.push(allow("its persistence", u64::MAX, true));
         }

@@ -3,13 +3,17 @@
 mod all_pods_deleted;
 mod container_killed;
 mod container_terminated;
+mod disk_full;
 mod failover;
 mod master_isolated;
+mod memory_full;
 mod node_drained;
 mod node_lost;
 mod node_rebooted;
 mod pod_deleted;
 mod pod_force_deleted;
+mod power_cut;
+mod restart_at_capacity;
 mod rollout;
 mod upgrade;
 
@@ -53,6 +57,10 @@ registry! {
     MasterIsolated => master_isolated::SPEC,
     AllPodsDeleted => all_pods_deleted::SPEC,
     Upgrade => upgrade::SPEC,
+    PowerCut => power_cut::SPEC,
+    MemoryFull => memory_full::SPEC,
+    DiskFull => disk_full::SPEC,
+    RestartAtCapacity => restart_at_capacity::SPEC,
 }
 
 /// All that the rest of the program knows about an event.
@@ -78,6 +86,8 @@ pub(crate) enum Needs {
     SeveralPods,
     Replicas,
     OldManifests,
+    /// Any, but only if the user asks for it.
+    Request,
 }
 
 impl Needs {
@@ -103,6 +113,11 @@ impl Event {
     #[must_use]
     pub fn name(self) -> &'static str {
         self.spec().name
+    }
+
+    /// Whether it runs only when it is named. Its fate covers every write, not only those made before it.
+    pub(crate) fn is_on_request(self) -> bool {
+        self.spec().needs == Needs::Request
     }
 
     /// What happens, in one sentence.

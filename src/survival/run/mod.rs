@@ -1,11 +1,15 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover, read back.
 
 mod apply;
+mod budget;
 mod clients;
 mod cluster;
 mod faults;
+mod fill;
 mod group;
+mod info;
 mod logs;
+mod probes;
 mod rollout;
 mod route;
 mod shards;
@@ -32,12 +36,16 @@ use crate::{
     traffic::{Client, Comparison, Ledger},
     wait::{self, Poll},
 };
+pub(super) use fill::{Filled, Save};
 pub(crate) use group::{peers, unmet_need};
 use std::{
     cell::{Cell, RefCell},
     sync::Arc,
     time::{Duration, SystemTime},
 };
+
+/// With a disk this slow, `appendfsync everysec` loses more than it should.
+const SLOW_SYNC_MS: u64 = 900;
 
 /// Applied manifests, and the Redis of them that is tested.
 #[derive(Clone)]
@@ -72,6 +80,10 @@ pub(crate) struct Run {
     latest: RefCell<View>,
     /// Numbers the writers, so that each has keys of its own.
     writers: Cell<usize>,
+    /// The batches of keys that filling has left in the first shard.
+    batches: Cell<u64>,
+    /// Its share of the data budget.
+    share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
     logs: Logs,
     heartbeat: Heartbeat,
 }
@@ -91,6 +103,8 @@ impl Run {
             route: RefCell::default(),
             latest: RefCell::default(),
             writers: Cell::default(),
+            batches: Cell::default(),
+            share: RefCell::default(),
             logs: Logs::default(),
             heartbeat: Heartbeat::start(),
         }
@@ -139,7 +153,7 @@ impl Run {
         let Observation { topology, before, workload, .. } = &*self.observation.borrow();
         let pod = before.view.members.first().map(|member| &member.uid);
         match (event.spec().needs, before.problems.first()) {
-            (Needs::Any | Needs::OldManifests, _) => None,
+            (Needs::Any | Needs::OldManifests | Needs::Request, _) => None,
             _ if peers(&self.plan.roles, &self.plan.redis)
                 .iter()
                 .any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) =>
@@ -202,7 +216,11 @@ impl Run {
     fn stall(&self) -> Option<String> {
         let (observation, latest) = (self.observation.borrow(), self.view());
         let tilt = observation.views.iter().chain([&latest]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
-        self.heartbeat.stall().or_else(|| tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod)))
+        let slow_sync = observation.capacity.as_ref().and_then(|capacity| capacity.slowest_sync_ms).filter(|ms| *ms >= SLOW_SYNC_MS);
+        self.heartbeat
+            .stall()
+            .or(slow_sync.map(|ms| format!("a sync took {ms} ms")))
+            .or_else(|| tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod)))
     }
 
     /// Waits until the deployment is as healthy as before the event and its roles have not changed for `steady_ms`. Returns whether it is.

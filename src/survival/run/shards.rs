@@ -9,7 +9,7 @@ use crate::{
         replies,
         view::{Member, View},
     },
-    traffic::{Answer, Comparison, Kind, Ledger, Limits, Place, Workload, slot_of},
+    traffic::{Answer, Comparison, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of},
     wait::Poll,
 };
 use std::collections::BTreeMap;
@@ -98,6 +98,12 @@ impl Run {
         let version = field("valkey_version").map(|version| format!("Valkey {version}"));
         let version = version.or_else(|| field("redis_version").map(|version| format!("Redis {version}")));
         Ok(Shard { pod: master.pod.clone(), persistence, config, config_file: field("config_file"), version, ..Shard::default() })
+    }
+
+    /// The data directory of any Redis, if a volume holds it.
+    pub(in crate::survival) async fn directory_on_volume(&self, member: &Member) -> Result<Option<String>> {
+        let persistence = self.describe(member).await?.persistence;
+        Ok(persistence.volume.map(|_| persistence.directory))
     }
 
     /// The files in a shard's data directory; `None` if the container has no shell.
@@ -200,10 +206,18 @@ impl Run {
         Ok(self.deployment.client.command(&self.deployment.endpoint(master)?, &words).await?.answer)
     }
 
+    async fn compare_on(&self, master: &Member, mut ledger: Ledger) -> Result<Comparison> {
+        // With its workloads, a comparison scans all keys for writes that no client made.
+        if self.filled_keys() > 0 {
+            ledger.workloads.clear();
+        }
+        Ok(self.deployment.client.compare(&ledger, &self.deployment.endpoint(master)?).await?)
+    }
+
     /// What this master has left of the writes made to a shard before the event.
     pub(super) async fn read_earlier(&self, index: usize, master: &Member) -> Result<(ReadBack, Comparison)> {
         let (ledger, samples) = (self.shards.borrow()[index].before.clone(), self.shards.borrow()[index].samples.clone());
-        let comparison = self.deployment.client.compare(&ledger, &self.deployment.endpoint(master)?).await?;
+        let comparison = self.compare_on(master, ledger).await?;
         let mut read = ReadBack { pod: master.pod.clone(), lost: comparison.lost + comparison.changed, summary: comparison.to_string() };
         let mut missing = Vec::new();
         for (command, expected) in samples {
@@ -213,6 +227,11 @@ impl Run {
         }
         if !missing.is_empty() {
             (read.lost, read.summary) = (read.lost + missing.len(), format!("{}; also lost: {}", read.summary, missing.join(", ")));
+        }
+        if let missing @ 1.. = if index == 0 { self.missing_keys(master).await? } else { 0 } {
+            let filled = format!("{missing} of the {} keys that filled Redis are lost", self.filled_keys());
+            read.summary = if read.lost == 0 { filled } else { format!("{filled}; of the earlier writes: {}", read.summary) };
+            read.lost += usize::try_from(missing).unwrap_or(usize::MAX);
         }
         Ok((read, comparison))
     }
@@ -234,17 +253,16 @@ impl Run {
 
     /// Stops the clients and compares their writes with what each master has.
     pub(super) async fn read_back(&self) -> Result<(Ledger, Comparison)> {
-        let (client, mut all, mut lost) = (&self.deployment.client, Ledger::default(), Comparison::default());
+        let (mut all, mut lost) = (Ledger::default(), Comparison::default());
         let ledgers = self.stop_clients().await?;
         for (index, (master, during)) in self.masters(&self.view()).into_iter().zip(ledgers).enumerate() {
             let is_readable =
                 |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
             let mut missed = Vec::new();
             if let Some(master) = master.filter(is_readable) {
-                let endpoint = self.deployment.endpoint(&master)?;
                 let (read, earlier) = self.read_earlier(index, &master).await?;
                 if during.acknowledged() > 0 {
-                    let in_flight = client.compare(&during, &endpoint).await?;
+                    let in_flight = self.compare_on(&master, during.clone()).await?;
                     lost.add(&in_flight);
                     missed = in_flight.missed_unix_ns;
                 }
@@ -255,6 +273,10 @@ impl Run {
                 shard.files_after = files;
             }
             self.observation.borrow_mut().shards[index].writes = self.summarise(&during, &missed.into_iter().collect());
+            if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
+                let is_loading = |write: &&Write| matches!(&write.fate, Fate::Refused { reason } if reason.starts_with("LOADING"));
+                capacity.loading_replies += during.writes.iter().filter(is_loading).count();
+            }
             all.extend(during);
         }
         Ok((all, lost))

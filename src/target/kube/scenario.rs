@@ -153,6 +153,11 @@ impl Target for Scenario {
         Ok(found.map_err(lacks)?)
     }
 
+    async fn room(&self) -> Result<u64, TargetError> {
+        self.nodes().map_err(|_| crate::target::capacity::no_room())?;
+        crate::target::capacity::free_bytes(&std::env::temp_dir())
+    }
+
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         self.apply_all(objects).await
     }

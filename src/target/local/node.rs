@@ -9,7 +9,7 @@ use super::{
     id_map,
     keeper::{self, Orders as KeeperOrders},
     run_directory::{self, RunDirectory},
-    runtime::{container, facts},
+    runtime::{container, facts, syncs},
     status::{self, Inherited, Stage, Status},
 };
 pub use error::EnterError;
@@ -83,6 +83,7 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
         container::INIT => container::init(&orders),
         container::EXEC => container::exec(&orders),
         facts::PROBE => facts::probe(&orders),
+        syncs::SYNCS => syncs::main(&orders, &rest),
         _ => return None,
     })
 }

@@ -4,6 +4,7 @@
 
 mod connection;
 mod discovery;
+pub(crate) mod fill;
 mod hold;
 mod http;
 mod observe;
@@ -134,6 +135,7 @@ async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool
             }
         }
         Op::Pipeline(pipeline) => sink.say(What::Tally(pipeline::run(pipeline).await)).await?,
+        Op::Fill(fill) => sink.say(What::Tally(fill::run(&fill).await)).await?,
         Op::Write(plan) => writer::run(plan, sink, clock, stopped).await?,
         Op::Stop { .. } => {}
         Op::ReadBack { address, databases, limits } => read_back::run(address, databases, limits, sink).await?,

@@ -29,6 +29,8 @@ pub(crate) enum Op {
     Commands { address: Address, commands: Vec<Vec<Bytes>>, limits: Limits },
     /// The same command over a range of numbers: `tally`, `done`.
     Pipeline(Pipeline),
+    /// Writes or counts batches of keys: `tally`, `done`.
+    Fill(Fill),
     /// Writes until stopped or counted out: `connected` and `written` as they happen, `done`.
     Write(WritePlan),
     /// Ends a `write`, a `hold` or an `observe`: `done`, and the ended request's own `done` once it has said everything.
@@ -224,6 +226,17 @@ pub(crate) struct Pipeline {
     /// How many commands are sent before the first reply is read.
     pub(crate) depth: u32,
     /// Of each connection and each answer.
+    pub(crate) limits: Limits,
+}
+
+/// Batches of keys that fill Redis.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Fill {
+    pub(crate) address: Address,
+    pub(crate) prefix: String,
+    pub(crate) batches: std::ops::Range<u64>,
+    /// The keys are counted and not written.
+    pub(crate) only_count: bool,
     pub(crate) limits: Limits,
 }
 

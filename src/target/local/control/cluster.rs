@@ -24,12 +24,13 @@ use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     future::pending,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
 };
 use tokio::{
     sync::{self, RwLock},
     task::JoinSet,
 };
+use tokio_util::sync::CancellationToken;
 
 /// A node that no fault reaches: the client pods run there.
 pub(super) const OBSERVER: &str = "observer";
@@ -47,6 +48,10 @@ pub(super) struct Cluster {
     pub(super) applied: Mutex<BTreeMap<ObjectKey, Value>>,
     /// The links that are cut; held while the network learns of a change.
     pub(super) cuts: sync::Mutex<Cuts>,
+    /// Cancelled once memory limits are to be enforced without control groups too.
+    pub(super) polls_memory: CancellationToken,
+    /// New volumes are in memory, where they can be resized.
+    pub(super) resizable_volumes: AtomicBool,
     /// What the network drops by policies; held while it learns of a change.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
@@ -79,6 +84,8 @@ impl Cluster {
             applied: Mutex::default(),
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
+            polls_memory: CancellationToken::new(),
+            resizable_volumes: AtomicBool::default(),
             options,
         };
         cluster.furnish(&names).map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;

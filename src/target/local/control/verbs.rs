@@ -3,7 +3,7 @@
 use super::{
     super::{
         node,
-        runtime::{ExecError, FreezeError, Running, facts, storage},
+        runtime::{ExecError, FreezeError, Running, facts, power, storage},
     },
     DISK, LOCAL_PATH, LocalTarget, apply,
     cluster::OBSERVER,
@@ -17,15 +17,21 @@ use crate::{
     image::Pull,
     manifest::{Object, ObjectKey, Place},
     target::{
-        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss, Process, RESTARTS, Target, TargetError,
-        Unsupported, hopeless, image::CLIENT_IMAGE, schedulable,
+        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Process, RESTARTS, Target,
+        TargetError, Unsupported, Volume, capacity, hopeless, image::CLIENT_IMAGE, schedulable,
     },
     wait::{Look, Until},
 };
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use std::{io, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    pin::Pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::{io::AsyncRead, sync::watch};
 
 /// A pod is started within milliseconds; more is a machine that does not come to anything.
@@ -42,9 +48,7 @@ impl Target for LocalTarget {
         let reason = match &capability {
             Capability::MemoryLimit => facts().memory_limit.clone().err(),
             Capability::RunAsUser => facts().run_as_user.clone().err(),
-            Capability::PowerLoss => {
-                Some("a killed process keeps the page cache; the target docker or a virtual machine can drop it".into())
-            }
+            Capability::PowerLoss => power::obstacle().await.map_err(|error| TargetError::broken("trying ptrace", error))?,
             Capability::NodeFaults
             | Capability::Partition
             | Capability::StorageClasses
@@ -303,6 +307,36 @@ impl Target for LocalTarget {
         Ok(())
     }
 
+    async fn room(&self) -> Result<u64, TargetError> {
+        capacity::free_bytes(node::run_directory())
+    }
+
+    async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
+        self.cluster.polls_memory.cancel();
+        Ok(())
+    }
+
+    async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
+        self.cluster.resizable_volumes.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn volume(&self, container: &ContainerRef, directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+        let volume = storage::InMemory::around(&self.source_of(container, directory)?);
+        Ok(Box::new(volume.ok_or_else(|| TargetError::Missing(format!("resizable volume at {directory} in {container}")))?))
+    }
+
+    async fn watch_disk(&self, container: &ContainerRef, directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
+        let (source, (pod, _)) = (self.source_of(container, directory)?, self.instance(container)?);
+        let shares = |other: &Running| {
+            other.mounts().iter().any(|mount| !mount.read_only && (mount.source.starts_with(&source) || source.starts_with(&mount.source)))
+        };
+        let containers = self.cluster.kubelets.pod(text(&pod, "/metadata/uid")).map(|pod| pod.running()).unwrap_or_default();
+        let pids: Vec<i32> =
+            containers.into_iter().filter(shares).flat_map(|running| running.processes()).map(|process| process.pid).collect();
+        power::watch(&source, &pids).await.map_err(|error| TargetError::broken(format!("tracing {container}"), error))
+    }
+
     /// Twice nsenter: the first enters the node, where the second finds the container's process under the number that it has here. As root
     /// of the container, who sees more than its user does.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
@@ -316,9 +350,9 @@ impl Target for LocalTarget {
     async fn down(&self) -> Result<(), TargetError> {
         self.tasks.lock().await.shutdown().await;
         self.cluster.kubelets.end().await;
-        let name = self.cluster.options.name.clone();
+        let (name, has_mounts) = (self.cluster.options.name.clone(), self.cluster.resizable_volumes.load(Ordering::Relaxed));
         let removed = tokio::task::spawn_blocking(move || {
-            storage::remove(&name)?;
+            if has_mounts { storage::remove_with_mounts(&name) } else { storage::remove(&name) }?;
             match std::fs::remove_dir_all(kubelet::logs(&name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 other => other,
@@ -347,6 +381,13 @@ impl LocalTarget {
 
     fn running(&self, container: &ContainerRef) -> Result<Running, TargetError> {
         alive(self.instance(container)?.1, container)
+    }
+
+    /// Where the volume that holds a directory of the container is on this machine.
+    fn source_of(&self, container: &ContainerRef, directory: &str) -> Result<PathBuf, TargetError> {
+        let running = self.running(container)?;
+        let mount = running.mounts().iter().rfind(|mount| Path::new(directory).starts_with(&mount.target));
+        mount.map(|mount| mount.source.clone()).ok_or_else(|| TargetError::Missing(format!("volume at {directory} in {container}")))
     }
 
     fn known(&self, node: &str) -> Result<(), TargetError> {

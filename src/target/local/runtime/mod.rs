@@ -13,6 +13,7 @@ mod namespace;
 mod network;
 mod plan;
 mod policies;
+pub(super) mod power;
 mod processes;
 mod resolver;
 mod root;
@@ -20,6 +21,7 @@ mod running;
 mod sandbox;
 mod services;
 pub mod storage;
+pub(super) mod syncs;
 
 pub use facts::{CgroupVersion, Facts, facts};
 pub use join::ExecError;

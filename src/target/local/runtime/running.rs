@@ -2,7 +2,7 @@
 
 use super::{
     super::{node, run_directory::remove_cgroup},
-    ContainerSpec, Exit,
+    ContainerSpec, Exit, Mount,
     cgroup::Cgroup,
     container, log,
     namespace::Namespaces,
@@ -91,6 +91,8 @@ pub(super) struct Inner {
     start_ticks: u64,
     exit: watch::Receiver<Option<Exit>>,
     cgroup: Option<Arc<Cgroup>>,
+    mounts: Vec<Mount>,
+    memory: Option<u64>,
 }
 
 /// Numbers the containers of this run.
@@ -100,21 +102,20 @@ static STARTED: AtomicU64 = AtomicU64::new(1);
 pub(super) async fn start(namespaces: &Namespaces, spec: ContainerSpec) -> Result<Running, StartError> {
     let id = format!("{}-{}", STARTED.fetch_add(1, Ordering::Relaxed), safe(&spec.name));
     let directory = node::run_directory().join("containers").join(&id);
-    let (log, name, user) = (spec.log.clone(), spec.name.clone(), spec.user.0);
     let prepared = {
-        let directory = directory.clone();
+        let (directory, spec) = (directory.clone(), spec.clone());
         tokio::task::spawn_blocking(move || prepare(spec, &id, &directory)).await.map_err(io::Error::other)?
     };
     let (begun, cgroup) = match prepared {
         Ok(cgroup) => {
             let cgroup = cgroup.map(Arc::new);
-            (begin(namespaces, &directory, log, user, cgroup.clone()).await, cgroup)
+            (begin(namespaces, &directory, &spec, cgroup.clone()).await, cgroup)
         }
         Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => (Err(StartError::Impossible(error.to_string())), None),
         Err(error) => (Err(error.into()), None),
     };
     match &begun {
-        Ok(running) => tracing::debug!(container = name, pid = running.pid(), "started"),
+        Ok(running) => tracing::debug!(container = spec.name, pid = running.pid(), "started"),
         Err(_) => clear(&directory, cgroup.as_deref()).await?,
     }
     begun
@@ -143,10 +144,10 @@ fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option
 async fn begin(
     namespaces: &Namespaces,
     directory: &Path,
-    log: PathBuf,
-    user: u32,
+    spec: &ContainerSpec,
     cgroup: Option<Arc<Cgroup>>,
 ) -> Result<Running, StartError> {
+    let (log, user) = (spec.log.clone(), spec.user.0);
     let plan = directory.join("plan.json");
     let (output, writer) = io::pipe()?;
     // A program may open /dev/stdout anew, which asks for the right to.
@@ -197,6 +198,8 @@ async fn begin(
         start_ticks,
         exit: follow(child, pump, cgroup.clone()),
         cgroup,
+        mounts: spec.mounts.clone(),
+        memory: spec.memory,
     };
     Ok(Running { inner: Arc::new(inner) })
 }
@@ -321,6 +324,25 @@ impl Running {
     #[must_use]
     pub fn processes(&self) -> Vec<ProcessInfo> {
         if self.exit().is_some() { Vec::new() } else { processes::of_namespace(&self.inner.pid_namespace) }
+    }
+
+    /// Its volumes, in the order of their depth.
+    pub(in crate::target::local) fn mounts(&self) -> &[Mount] {
+        &self.inner.mounts
+    }
+
+    /// Its memory limit, if no control group enforces it.
+    pub(in crate::target::local) fn unenforced_memory_limit(&self) -> Option<u64> {
+        self.inner.memory.filter(|_| self.inner.cgroup.is_none())
+    }
+
+    /// The memory of its processes that the kernel could not reclaim. Pages that a fork shares count once.
+    pub(in crate::target::local) fn anonymous_memory(&self) -> u64 {
+        let of = |process: &ProcessInfo| {
+            let rollup = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid)).ok()?;
+            crate::target::capacity::kibibytes(&rollup, "Pss_Anon:")
+        };
+        self.processes().iter().filter_map(of).sum()
     }
 
     fn living(&self) -> Result<(), FreezeError> {

@@ -1,14 +1,16 @@
 //! Directories of volumes, on the disk of the run directory; they outlive pods and go with the run.
 
 use super::super::node;
+use crate::target::{TargetError, Volume};
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},
+    sys::statvfs::statvfs,
 };
 use std::{
     fs::{self, DirBuilder, Permissions},
     io,
-    os::unix::fs::{DirBuilderExt, PermissionsExt, chown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown},
     path::{Component, Path, PathBuf},
 };
 
@@ -39,6 +41,52 @@ pub fn memory(name: &str, mode: u32, bytes: Option<u64>) -> io::Result<PathBuf> 
         mount(Some("tmpfs"), &path, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))?;
     }
     Ok(path)
+}
+
+/// A volume that [`memory`] made.
+pub(in crate::target::local) struct InMemory(PathBuf);
+
+impl InMemory {
+    /// The one that holds this path, if any does.
+    pub(in crate::target::local) fn around(path: &Path) -> Option<Self> {
+        let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+        let volumes = node::run_directory().join("volumes");
+        let mut above = path.ancestors().take_while(|above| above.starts_with(&volumes) && *above != volumes);
+        above.find(|above| above.parent().is_some_and(|parent| device(parent) != device(above))).map(|top| Self(top.to_owned()))
+    }
+}
+
+impl Volume for InMemory {
+    fn used(&self) -> Result<u64, TargetError> {
+        let usage = statvfs(&self.0).map_err(|error| TargetError::broken("measuring a volume", error))?;
+        Ok((usage.blocks() - usage.blocks_free()) * usage.fragment_size())
+    }
+
+    fn resize(&self, bytes: u64) -> Result<(), TargetError> {
+        loop {
+            // A size of 0 means no limit.
+            let size = bytes.max(self.used()?).max(1);
+            let flags = MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+            match mount(None::<&str>, &self.0, None::<&str>, flags, Some(format!("size={size}").as_str())) {
+                Err(Errno::EINVAL) if self.used()? > size => {}
+                resized => return resized.map_err(|error| TargetError::broken("resizing a volume", error)),
+            }
+        }
+    }
+}
+
+/// Removes a directory below which [`memory`] has made volumes.
+pub(in crate::target::local) fn remove_with_mounts(name: &str) -> io::Result<()> {
+    let path = place(name)?;
+    for entry in fs::read_dir(&path).into_iter().flatten() {
+        let entry = entry?;
+        let below = format!("{name}/{}", entry.file_name().to_string_lossy());
+        if entry.file_type()?.is_dir() {
+            let is_mount = entry.metadata()?.dev() != fs::metadata(&path)?.dev();
+            if is_mount { remove(&below) } else { remove_with_mounts(&below) }?;
+        }
+    }
+    remove(name)
 }
 
 /// Removes a volume with everything in it; one that is not there is no error.

@@ -35,6 +35,8 @@ pub(super) enum Role {
 /// The shortest time that a container gets to end after SIGTERM, as the kubelet's `minimumGracePeriodInSeconds`.
 const LEAST_GRACE: Duration = Duration::from_secs(2);
 
+const MEMORY_POLL: Duration = Duration::from_millis(50);
+
 impl Worker {
     /// Runs a container until its end, or its pod's, by the pod's restart policy.
     pub(super) async fn container(&self, spec: &Value, role: Role, mut stop: Stop) {
@@ -124,7 +126,13 @@ impl Worker {
             (status.restarts, status.id) = (restarts, id.clone());
             (status.ready, status.started) = (false, false);
         };
-        let exit = self.accompany(spec, role, &running, stop, reported).await;
+        let exit = tokio::select! {
+            exit = self.accompany(spec, role, &running, stop, reported) => exit,
+            () = self.exceeds_memory_limit(&running) => {
+                self.signal(&running, Signal::SIGKILL);
+                Exit { out_of_memory: true, ..running.wait().await }
+            }
+        };
         self.runtime.ended(name);
         if let Err(error) = running.remove().await {
             tracing::warn!(%error, container = name, "a container was not removed");
@@ -136,6 +144,19 @@ impl Worker {
         };
         let finished_at = clock::now();
         Some(Ended { code: exit.code, reason: reason.into(), started_at, finished_at, id, message: String::new() })
+    }
+
+    /// Resolves when a container without a control group is above its limit in two polls, since a fork can distort one.
+    async fn exceeds_memory_limit(&self, running: &Running) {
+        let Some(limit) = running.unenforced_memory_limit() else { return std::future::pending().await };
+        self.cluster.polls_memory.cancelled().await;
+        let mut above = 0;
+        while above < 2 {
+            pause(if above == 0 { MEMORY_POLL } else { MEMORY_POLL / 10 }).await;
+            let running = running.clone();
+            let used = tokio::task::spawn_blocking(move || running.anonymous_memory()).await;
+            above = if used.is_ok_and(|used| used > limit) { above + 1 } else { 0 };
+        }
     }
 
     /// Makes the specification and the process; `None` where the pod is stopped before.
@@ -151,7 +172,8 @@ impl Worker {
             changes.mark_unchanged();
             let pod = self.live_pod()?;
             match start::specification(&self.cluster.store, &pod, spec, image, volumes, log.clone()) {
-                Ok(specification) => {
+                Ok(mut specification) => {
+                    specification.memory.take_if(|_| self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed));
                     self.tell(Level::Normal, "Pulled", &format!("Container image {:?} already present on machine", text(spec, "/image")));
                     let started = self.runtime.start(sandbox.clone(), name, restarts, specification).await;
                     if started.is_ok() {

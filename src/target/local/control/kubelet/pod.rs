@@ -208,7 +208,8 @@ impl Worker {
             let why = match volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod) {
                 Ok(wanted) => {
                     let (directory, group) = (self.directory(), security::fs_group(&self.pod).filter(|_| super::has_users()));
-                    match self.runtime.on_disk(move || volumes::make(&wanted, &directory, group)).await {
+                    let resizable = self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed);
+                    match self.runtime.on_disk(move || volumes::make(&wanted, &directory, group, resizable)).await {
                         Ok(volumes) => return self.volumes.set(volumes).is_ok(),
                         Err(error) => format!("MountVolume.SetUp failed: {error}"),
                     }
@@ -366,7 +367,7 @@ async fn beside<T>(sidecars: &mut FuturesUnordered<BoxFuture<'_, ()>>, other: im
 }
 
 async fn remove_volume(name: String) {
-    let removed = tokio::task::spawn_blocking(move || storage::remove(&name)).await;
+    let removed = tokio::task::spawn_blocking(move || storage::remove_with_mounts(&name)).await;
     if let Ok(Err(error)) = removed {
         // It goes with the run's directory.
         tracing::warn!(%error, "a pod's volumes were not removed");

@@ -146,7 +146,13 @@ fn on_node(cluster: &str, node: &str, path: &str) -> String {
 }
 
 /// Makes the pod's volumes; blocks on the disk.
-pub(super) fn make(wanted: &BTreeMap<String, Wanted>, of_pod: &str, group: Option<u32>) -> io::Result<BTreeMap<String, Volume>> {
+pub(super) fn make(
+    wanted: &BTreeMap<String, Wanted>,
+    of_pod: &str,
+    group: Option<u32>,
+    resizable: bool,
+) -> io::Result<BTreeMap<String, Volume>> {
+    let writable = |name: &str, mode| if resizable { storage::memory(name, mode, None) } else { storage::directory(name, mode) };
     let mut made = BTreeMap::new();
     for (name, wanted) in wanted {
         let volume = match wanted {
@@ -157,12 +163,12 @@ pub(super) fn make(wanted: &BTreeMap<String, Wanted>, of_pod: &str, group: Optio
             }
             Wanted::Empty { memory } => {
                 let kind = if *memory { "memory" } else { "disk" };
-                let path = storage::directory(&format!("{of_pod}/{kind}/{name}"), 0o777)?;
+                let path = writable(&format!("{of_pod}/{kind}/{name}"), 0o777)?;
                 give(&path, group)?;
                 Volume { path, read_only: false }
             }
             Wanted::Kept { name: directory, mode, group: takes_group, read_only } => {
-                let path = storage::directory(directory, *mode)?;
+                let path = writable(directory, *mode)?;
                 if *takes_group {
                     give(&path, group)?;
                 }

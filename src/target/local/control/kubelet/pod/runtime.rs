@@ -68,6 +68,11 @@ impl PodRuntime {
         self.parts().containers.get(name).cloned()
     }
 
+    /// Its containers that run.
+    pub(in crate::target::local::control) fn running(&self) -> Vec<Running> {
+        self.parts().containers.values().filter_map(|instance| instance.running.clone()).collect()
+    }
+
     /// Starts a container's process; it cannot be forgotten, whoever stops waiting for it.
     pub(in super::super) async fn start(
         self: &Arc<Self>,

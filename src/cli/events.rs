@@ -1,0 +1,54 @@
+//! The events that a command line names.
+
+use crate::verdict::survival::Event;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use std::fmt;
+
+/// One value of `--event`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Choice {
+    /// Those that run without `--event`.
+    Default,
+    All,
+    One(Event),
+}
+
+impl Choice {
+    pub(super) fn includes(self, event: Event) -> bool {
+        match self {
+            Self::Default => !event.is_on_request(),
+            Self::All => true,
+            Self::One(named) => named == event,
+        }
+    }
+}
+
+impl fmt::Display for Choice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Default => "default",
+            Self::All => "all",
+            Self::One(event) => event.name(),
+        })
+    }
+}
+
+fn names() -> impl Iterator<Item = PossibleValue> {
+    Event::ALL.iter().map(|event| PossibleValue::new(event.name()).help(event.meaning()))
+}
+
+/// Takes the name of an event.
+pub(super) fn event() -> impl TypedValueParser<Value = Event> {
+    PossibleValuesParser::new(names()).try_map(|name| name.parse::<Event>())
+}
+
+/// Takes the name of an event or of a group.
+pub(super) fn choice() -> impl TypedValueParser<Value = Choice> {
+    let groups = [("default", "The events that run without --event."), ("all", "Every event that can happen to this Redis.")];
+    let values = names().chain(groups.map(|(name, help)| PossibleValue::new(name).help(help)));
+    PossibleValuesParser::new(values).try_map(|name| match name.as_str() {
+        "default" => Ok(Choice::Default),
+        "all" => Ok(Choice::All),
+        name => name.parse().map(Choice::One),
+    })
+}

@@ -1,0 +1,38 @@
+//! Redis leaves syncing to the kernel.
+
+use crate::{
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    survival::Event,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "appendfsync-no",
+    explanation: "With `appendfsync no`, and during a save with `no-appendfsync-on-rewrite yes`, Redis does not sync. A power cut loses \
+        what the kernel has not written yet, usually 30 s.",
+    fix: "Set `appendfsync everysec`, or `always` if no write may be lost.",
+    predict,
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    super::appendfsync_everysec::unsynced(context, "no", "appendfsync no never syncs, so a power cut loses up to 30 s of writes")
+}
+
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let (server, config) = (&facts.redis.server, &facts.redis.server.config);
+    let explanation = match config.value("appendfsync") {
+        _ if !config.is_on("appendonly", false) => return Vec::new(),
+        Some("no") => {
+            Explanation::new(server, "a power cut may lose 30 s of writes: appendfsync is no").at(Facts::setting(server, "appendfsync"))
+        }
+        Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
+            // No event contradicts this: the power is not cut during a save.
+            let why = "a power cut during a save may lose writes in spite of appendfsync always: no-appendfsync-on-rewrite is on";
+            let explanation = Explanation::new(server, why).at(Facts::setting(server, "no-appendfsync-on-rewrite"));
+            return vec![explanation.fix("Set `no-appendfsync-on-rewrite no`.")];
+        }
+        _ => return Vec::new(),
+    };
+    vec![explanation.of_event(Event::PowerCut)]
+}

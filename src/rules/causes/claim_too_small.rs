@@ -1,0 +1,35 @@
+//! The claim cannot hold a full data set and its rewrite.
+
+use crate::{
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::{Event, capacity::size, result::Limit},
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "claim-too-small",
+    explanation: "Redis writes a new snapshot or append-only file before it deletes the old one. On a full volume it answers `MISCONF`, \
+        or exits with `appendfsync always`.",
+    fix: "Make the claim three times as large as `maxmemory`. A StatefulSet's `volumeClaimTemplates` cannot change: resize its claims, \
+        delete it with `--cascade=orphan`, and apply it again.",
+    predict,
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let capacity = context.limit(Limit::Claim)?;
+    let redis = context.facts.roles.redis.iter().find(|redis| redis.server.id == context.server().id)?;
+    let (claim, place) = redis.claim_size(context.facts.set)?;
+    let logged = context.observation.logs.iter().find_map(|log| logs::find(log, &["No space left"]));
+    let allowed = capacity.maxmemory_bytes.map(|bytes| format!("; maxmemory is {}", size(bytes))).unwrap_or_default();
+    let explanation = context.explain(format!("the claim of {} cannot hold the data set and its rewrite{allowed}", size(claim)));
+    Some(explanation.at(place).quote(capacity.reply.as_deref().or(logged)).predicted_if(capacity.predicted_for_bytes.is_some()))
+}
+
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let (redis, config) = (facts.redis, &facts.redis.server.config);
+    let Some((maxmemory, (claim, place))) = redis.maxmemory().flatten().zip(redis.claim_size(facts.set)) else { return Vec::new() };
+    let is_too_small = claim <= maxmemory && (config.is_on("appendonly", false) || !config.saves().is_empty());
+    let why = format!("the claim of {} may not hold a full data set and its rewrite: maxmemory is {}", size(claim), size(maxmemory));
+    Vec::from_iter(is_too_small.then(|| Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)))
+}

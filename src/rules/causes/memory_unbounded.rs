@@ -1,0 +1,21 @@
+//! Nothing limits the memory of Redis.
+
+use crate::{
+    rules::{Facts, Rule, explanation::Explanation},
+    survival::{Event, observation::Observation},
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "memory-unbounded",
+    explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of memory and kills it or its neighbours.",
+    fix: "Set `maxmemory`, and a memory limit of twice that.",
+    inspect,
+    ..Rule::UNKNOWN
+};
+
+fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+    let is_unbounded = observation.event == Some(Event::MemoryFull)
+        && observation.capacity.as_ref().is_some_and(|capacity| capacity.maxmemory_bytes.or(capacity.memory_limit_bytes).is_none());
+    let why = "Redis may fill its node: it has neither maxmemory nor a memory limit";
+    Vec::from_iter(is_unbounded.then(|| Explanation::new(&facts.redis.server, why).predicted().of_event(Event::MemoryFull)))
+}

@@ -1,0 +1,128 @@
+//! What the events at a limit measure: `power-cut`, `memory-full`, `disk-full` and `restart-at-capacity`.
+
+use serde::{Deserialize, Serialize};
+
+/// The measurements of one event. Each event fills in its own part.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Capacity {
+    /// Redis' `maxmemory`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maxmemory_bytes: Option<u64>,
+    /// The container's memory limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_limit_bytes: Option<u64>,
+    /// The memory that the data set took in Redis.
+    pub data_bytes: u64,
+    /// If only a sample fitted the budget: the full size, to which peaks and CPU times are scaled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub predicted_for_bytes: Option<u64>,
+    /// What Redis did when its memory or its volume was full.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub when_full: Option<WhenFull>,
+    /// The error that clients got then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reply: Option<String>,
+    /// Reason and exit code, if the container ended: `OOMKilled`, 137.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit: Option<(String, i32)>,
+    /// The most memory that Redis reported for itself and its saving child.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peak_memory_bytes: Option<u64>,
+    /// Keys that were overwritten during the save.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub writes_during_save: Option<u64>,
+    /// A save or a rewrite failed before the volume was made full.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub save_failed: bool,
+    /// The size of the claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_bytes: Option<u64>,
+    /// The most space that the data set and its rewrite took; `None` if they did not fit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peak_disk_bytes: Option<u64>,
+    /// The CPU time of a snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub save_cpu_ms: Option<u64>,
+    /// The grace period that the final snapshot has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
+    /// The CPU time of loading the data set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub load_cpu_ms: Option<u64>,
+    /// Writes that were answered with `LOADING`.
+    pub loading_replies: usize,
+    /// The container's probes while Redis was loading, or while its volume was full.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub probes: Vec<Probe>,
+    /// What a power cut dropped because it was not synced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dropped_bytes: Option<u64>,
+    /// The longest sync before the power cut.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowest_sync_ms: Option<u64>,
+}
+
+/// What Redis does at a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum WhenFull {
+    /// It drops keys.
+    Evicts,
+    /// It answers writes with an error.
+    Refuses,
+    /// Its process ends.
+    Ends,
+    /// It accepts writes that it cannot save.
+    Continues,
+}
+
+/// One probe of the Redis container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Probe {
+    /// `startup`, `liveness` or `readiness`.
+    pub kind: String,
+    /// `None` if it could not be run in that state.
+    pub passes: Option<bool>,
+    /// How long it may fail after a start before the kubelet acts.
+    pub allows_ms: u64,
+}
+
+impl Capacity {
+    pub(crate) fn is_oom_killed(&self) -> bool {
+        self.exit.as_ref().is_some_and(|(reason, _)| reason == "OOMKilled")
+    }
+
+    pub(crate) fn probe(&self, kind: &str) -> Option<&Probe> {
+        self.probes.iter().find(|probe| probe.kind == kind)
+    }
+
+    /// The probe that may restart a Redis that is loading. A startup probe that has not passed keeps the liveness probe off.
+    pub(crate) fn probe_against_loading(&self) -> Option<&Probe> {
+        ["startup", "liveness"].into_iter().filter_map(|kind| self.probe(kind)).find(|probe| probe.passes != Some(true))
+    }
+
+    /// Scales what was measured with `data_bytes` to the full size.
+    pub(super) fn at_full_size(&self, measured: u64) -> u64 {
+        self.predicted_for_bytes.map_or(measured, |full| scale(measured, full, self.data_bytes))
+    }
+}
+
+/// `value × to / from`.
+pub(super) fn scale(value: u64, to: u64, from: u64) -> u64 {
+    u64::try_from(u128::from(value) * u128::from(to) / u128::from(from.max(1))).unwrap_or(u64::MAX)
+}
+
+/// `128 MiB`, `1.8 GiB`.
+pub(crate) fn size(bytes: u64) -> String {
+    bytesize::ByteSize::b(bytes).display().iec().to_string().replace(".0 ", " ")
+}
+
+/// `4 s`, `0.3 s`.
+pub(crate) fn time(milliseconds: u64) -> String {
+    format!("{}.{} s", milliseconds / 1000, milliseconds % 1000 / 100).replace(".0 ", " ")
+}

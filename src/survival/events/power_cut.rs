@@ -1,0 +1,69 @@
+//! The event `power-cut`.
+
+use super::{Destroys, Needs, Spec};
+use crate::{
+    survival::{Error, Result, run::Run, view::Member},
+    target::{Capability, Disk},
+    wait::Poll,
+};
+use futures::future::try_join_all;
+use std::{collections::BTreeSet, time::Duration};
+use tokio::sync::watch::Receiver;
+
+pub(super) const SPEC: Spec = Spec {
+    name: "power-cut",
+    help: "All nodes of Redis lose their power while clients write, and what was not synced is dropped. Runs only when named.",
+    compose: Some("power cut"),
+    needs: Needs::Request,
+    destroys: Destroys::Memory,
+    graceful: false,
+    disruptive: true,
+    inject: |run| Box::pin(inject(run)),
+};
+
+/// Longer than `appendfsync everysec` may be behind.
+const WRITING_MS: u64 = 3000;
+/// The cut comes this long after a sync, if syncs are that rare.
+const LATE: Duration = Duration::from_millis(600);
+
+async fn inject(run: &Run) -> Result {
+    let (target, members) = (run.target(), run.view().members);
+    target.capability(Capability::PowerLoss).await?;
+    let mut disks: Vec<Receiver<Disk>> = Vec::new();
+    for member in members.iter().filter(|member| member.redis().is_some()) {
+        if let Some(directory) = run.directory_on_volume(member).await? {
+            disks.push(target.watch_disk(&run.deployment.container(member), &directory).await?);
+        }
+    }
+    let until = run.deployment.now_ms() + WRITING_MS;
+    run.watch(async |view| Ok(if view.at_ms < until { run.awaiting("clients to write", until) } else { Poll::Ready(()) })).await?;
+    let is_late = |disk: &Receiver<Disk>| disk.borrow().last_sync.is_none_or(|synced| synced.elapsed() >= LATE);
+    let until = until + 1500;
+    run.watch(async |view| {
+        Ok(if view.at_ms < until && !disks.iter().all(is_late) {
+            run.awaiting("a moment between two syncs", until)
+        } else {
+            Poll::Ready(())
+        })
+    })
+    .await?;
+    let has_restarted = |old: &&Member| run.view().members.iter().any(|now| run.is_restart_of(now, old));
+    if let Some(member) = members.iter().find(has_restarted) {
+        return Err(Error::Undecided(format!("{} restarted before the power cut, so its syncs are not known", member.pod)));
+    }
+    let nodes: BTreeSet<&String> = members.iter().map(|member| &member.node).filter(|node| !node.is_empty()).collect();
+    run.begin_fault(&members, "loses its power");
+    try_join_all(nodes.iter().map(|node| target.stop_node(node))).await?;
+    let (mut dropped, mut slowest) = (0, Duration::ZERO);
+    for disk in &mut disks {
+        let ended =
+            crate::wait::at_most(run.plan.start_timeout, "unsynced data to be dropped", disk.wait_for(|disk| disk.dropped.is_some()));
+        let disk = ended.await.and_then(|disk| disk.ok().as_deref().cloned()).unwrap_or_default();
+        let bytes = disk.dropped.unwrap_or_else(|| Err("a process outlived its node".into()));
+        dropped += bytes.map_err(|why| Error::Undecided(format!("unsynced data could not be dropped: {why}")))?;
+        slowest = slowest.max(disk.slowest_sync);
+    }
+    run.measure(|capacity| (capacity.dropped_bytes, capacity.slowest_sync_ms) = (Some(dropped), slowest.as_millis().try_into().ok()));
+    try_join_all(nodes.iter().map(|node| target.start_node(node))).await?;
+    Ok(())
+}
