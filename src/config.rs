@@ -22,7 +22,7 @@ const MOST: u64 = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Findings that `gate` lets pass in the change that adds the entry.
+    /// Findings that `check` waives, and that `gate` lets pass in the change that adds the entry.
     #[serde(default)]
     pub accept: Vec<Acceptance>,
     /// Logins that the manifests do not hold.

@@ -1,11 +1,13 @@
 //! Parses the command line and chooses the exit code; it decides nothing about guarantees.
 
 mod charts;
+mod check;
 mod clean;
 mod completions;
 mod demo;
 mod doctor;
 mod events;
+mod fix;
 mod gate;
 mod hidden;
 mod home;
@@ -66,6 +68,9 @@ struct Arguments {
 enum Command {
     Verify(verify::Verify),
     Gate(gate::Gate),
+    Fix(fix::Fix),
+    Check(check::Check),
+    Explain(check::Explain),
     Demo(demo::Demo),
     Mutate(mutate::Mutate),
     Steps(steps::Steps),
@@ -129,6 +134,9 @@ impl Arguments {
             Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything())),
             Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what)),
             Command::Gate(gate) => gate.run(self).map(Into::into),
+            Command::Fix(fix) => fix.run(self).map(Into::into),
+            Command::Check(check) => check.run(self).map(Into::into),
+            Command::Explain(explain) => explain.run().map(|()| Exit::Conformant.into()),
             Command::Image(image) => image.run(self).map(Into::into),
             Command::Images(images::Images { action: images::Action::Ls }) => images::list(self).map(Into::into),
             Command::Images(_) => self.config().and_then(|_| enter()),

@@ -101,7 +101,6 @@ impl What {
     }
 
     /// The manifests that the command line names: files, folders and standard input.
-    #[cfg(feature = "docker")]
     pub(super) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
         let named = self.names.iter().map(PathBuf::from).chain(self.manifests.clone()).chain(self.old.iter().map(|old| old.path.clone()));
         named.filter(|path| path.exists())
@@ -118,7 +117,6 @@ impl What {
     }
 
     /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
-    #[cfg(feature = "docker")]
     pub(super) fn reads(&self) -> Vec<PathBuf> {
         let trees = self.manifests().filter(|path| path != Path::new(STANDARD_INPUT)).map(|path| {
             // A Compose file names others beside it.

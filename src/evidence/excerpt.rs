@@ -9,7 +9,7 @@ const CONTEXT: usize = 3;
 const LONGEST: usize = 2000;
 
 /// `None` if the line cannot be read or is part of a Secret, whose values YAML can fold beyond recognition.
-pub(super) fn read(place: &Place, redactor: &Redactor) -> Option<String> {
+pub(crate) fn read(place: &Place, redactor: &Redactor) -> Option<String> {
     // Reading a pipe a second time would block.
     let index = usize::try_from(place.line).ok()?.checked_sub(1).filter(|_| place.file.is_file())?;
     let text = fs::read_to_string(&*place.file).ok()?;

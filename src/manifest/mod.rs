@@ -4,6 +4,7 @@ mod compat;
 pub(crate) mod compose;
 mod concern;
 mod difference;
+mod edit;
 mod encoding;
 mod error;
 mod expand;
@@ -67,8 +68,9 @@ pub use self::{
     yaml::embedded,
 };
 pub(crate) use concern::{Concern, is_compose, values_differences};
+pub(crate) use edit::Edit;
 pub use error::ManifestError;
-pub(crate) use files::{kustomization_in, normal};
+pub(crate) use files::{kustomization_in, normal, relative};
 pub(crate) use kustomization::neighbourhood;
 pub(crate) use release::{ChartOptions, Releases, addressed, is_chart_reference};
 pub(crate) use relevant::left_alone;

@@ -1,7 +1,7 @@
 //! What is wrong, each beside its line of the manifests, in the formats of those who show it there: GitHub, GitLab and readers of SARIF.
 
 use super::{
-    Compared, Run,
+    Compared, Predicted, Run,
     causes::{ids, reasons, without_names},
     style::harmless,
     terminal::nearby,
@@ -80,6 +80,18 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     all.extend(
         bypassed.map(|(scenario, cause)| finding(&scenario.guarantee, &cause.text, scenario.manifests.first(), &scenario.system, true)),
     );
+    from_the_top(all)
+}
+
+pub(super) fn of_predicted(predicted: &Predicted) -> Vec<Finding> {
+    let mut all = of_rules(&predicted.findings, |_| false);
+    for (noted, reported) in all.iter_mut().zip(&predicted.findings) {
+        noted.is_error = predicted.fails(reported);
+    }
+    from_the_top(all)
+}
+
+fn from_the_top(all: Vec<Finding>) -> Vec<Finding> {
     let here = std::env::current_dir().unwrap_or_default();
     let top = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
     below(here.strip_prefix(top).unwrap_or(Path::new("")), all)

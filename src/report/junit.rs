@@ -1,6 +1,6 @@
 //! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: one suite a document, one case a scenario.
 
-use super::{Compared, Run, Style, change::turned, terminal::nearby};
+use super::{Compared, Predicted, Run, Style, change::turned, terminal::nearby};
 use crate::verdict::{
     Outcome, ScenarioResult,
     survival::{Event, Survival},
@@ -93,6 +93,21 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
     }
     out.push_str("  </testsuite>\n</testsuites>\n");
     out
+}
+
+/// Writes what `check` predicts: a case for each finding, and one for the check as a whole.
+pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
+    let (tests, failures) = (predicted.findings.len() + 1, predicted.findings.iter().filter(|reported| predicted.fails(reported)).count());
+    let counts = format!(r#"name="redis-conformance check" tests="{tests}" failures="{failures}" errors="0""#);
+    let mut out = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {counts}>\n  <testsuite {counts}>\n");
+    let _ = writeln!(out, r#"    <testcase classname="check" name="{}"/>"#, Xml(&predicted.exit().reason));
+    for reported in &predicted.findings {
+        let (finding, element) = (&reported.finding, if predicted.fails(reported) { "failure" } else { "system-out" });
+        let (name, text) = (format!("{}: {}", finding.subject, finding.id), finding.to_string());
+        let (system, name, text) = (Xml(&reported.system), Xml(&name), Xml(&text));
+        let _ = writeln!(out, r#"    <testcase classname="{system}" name="{name}"><{element}>{text}</{element}></testcase>"#);
+    }
+    out + "  </testsuite>\n</testsuites>\n"
 }
 
 fn properties(out: &mut String, run: &Run) {

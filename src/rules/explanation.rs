@@ -23,6 +23,8 @@ pub(super) struct Explanation {
     pub(super) fix: Option<String>,
     pub(super) endangers_data: bool,
     pub(super) predicted: bool,
+    /// No run could pass with it, so `check` reports an error.
+    pub(super) certain: bool,
     /// The event that it depends on.
     pub(super) event: Option<Event>,
     /// The entry of the report's `causes`, if it is not `why` and `place`.
@@ -72,6 +74,10 @@ impl Explanation {
 
     pub(super) fn predicted_if(self, predicted: bool) -> Self {
         Self { predicted, ..self }
+    }
+
+    pub(super) fn certain_if(self, certain: bool) -> Self {
+        Self { certain, ..self }
     }
 
     /// Names the event that would show it.

@@ -1,18 +1,22 @@
 //! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
 
 mod causes;
+mod checks;
 mod consequences;
 mod context;
 mod explanation;
 mod facts;
 mod logs;
+mod manual;
 #[cfg(test)]
 mod recorded;
+mod repairs;
+mod start;
 #[cfg(test)]
 mod tests;
 
 use crate::{
-    manifest::Place,
+    manifest::{Edit, Place},
     rules::{context::Context, explanation::Explanation},
     survival::{
         Event, Severity,
@@ -21,13 +25,16 @@ use crate::{
     },
     verdict::{finding::Finding, survival::Cause},
 };
+pub(crate) use checks::check;
 pub(crate) use facts::Facts;
+pub(crate) use manual::{explain, ids};
+pub(crate) use repairs::repair;
+pub(crate) use start::repair_yaml;
 
 /// One cause.
 struct Rule {
     /// Stable across releases.
     id: &'static str,
-    #[cfg_attr(not(test), expect(dead_code, reason = "a test generates the manual from it"))]
     explanation: &'static str,
     /// The usual fix. An [`Explanation`] may have a more exact one.
     fix: &'static str,
@@ -37,7 +44,15 @@ struct Rule {
     confirm: fn(&Context<'_>) -> Option<Explanation>,
     /// Warnings that an observation shows without a symptom.
     inspect: fn(&Facts<'_>, &Observation) -> Vec<Explanation>,
+    /// A risk that only `check` reports. `verify` learns by running whether it is real.
+    check: fn(&Facts<'_>) -> Option<Explanation>,
+    /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly does. See `checks/tests.rs`.
+    example: Option<[&'static str; 2]>,
+    /// The edits that `fix` tries.
+    repair: Option<Repair>,
 }
+
+type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
 
 impl Rule {
     /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
@@ -48,13 +63,14 @@ impl Rule {
         predict: |_| Vec::new(),
         confirm: |_| None,
         inspect: |_, _| Vec::new(),
+        check: |_| None,
+        example: None,
+        repair: None,
     };
 
-    const FAILED_START: Self = Self {
-        id: "manifests-do-not-start",
-        explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
-        ..Self::UNKNOWN
-    };
+    fn all() -> impl Iterator<Item = &'static Self> {
+        causes::RULES.iter().chain([&Self::UNKNOWN, &start::RULE])
+    }
 }
 
 /// What the rules make of one observation.
@@ -123,7 +139,7 @@ fn rollback(context: &Context<'_>) -> Option<&'static str> {
 
 /// The finding for manifests that gave no observation.
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
-    let finding = Explanation { subject, place, ..Explanation::default() }.into_finding(&Rule::FAILED_START, "");
+    let finding = Explanation { subject, place, ..Explanation::default() }.into_finding(&start::RULE, "");
     Finding { severity: Severity::Error, text, ..finding }
 }
 

@@ -1,4 +1,4 @@
-//! Tests the rules that no recorded incident covers, and keeps `docs/findings.md` current.
+//! Tests the rules that no recorded incident covers, and keeps `docs/rules.md` current.
 
 use super::*;
 use crate::{
@@ -9,23 +9,20 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 #[test]
-fn the_page_of_findings_is_current() {
-    let mut rules: Vec<&Rule> = causes::RULES.iter().chain([&Rule::UNKNOWN, &Rule::FAILED_START]).collect();
-    rules.sort_by_key(|rule| rule.id);
-    assert!(rules.windows(2).all(|pair| pair[0].id != pair[1].id));
-    let mut page = "<!-- Generated from src/rules; run UPDATE=1 cargo test --lib rules to update it. -->\n# Findings\n\n\
-        Each finding has one of these ids. It is `observed` if the run proves it, and `predicted` if it is a risk.\n\n\
+fn the_page_of_rules_is_current() {
+    let ids = manual::ids();
+    assert!(ids.windows(2).all(|pair| pair[0] != pair[1]));
+    let mut page = "<!-- Generated from src/rules; run UPDATE=1 cargo test --lib rules to update it. -->\n# Rules\n\n\
+        Each finding has one of these ids. It is `observed` if the run proves it, and `predicted` if it is a risk. \
+        `redis-conformance explain ID` prints one section of this page.\n\n\
+        An example shows what differs from a StatefulSet of one Redis with `appendonly yes`, a claim of 1Gi at `/data` and a Service. \
+        With `sentinel.conf` there are three pods, each with a Sentinel that runs from a copy of that file. `null` removes a field.\n\n\
         These ids have no rule: `not-tested` (a Redis could not be tested), `survival` (a cause from an older report), and for \
         `--max-outage`, `--max-loss` and `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
         `required-event-failed` and `required-event-not-tried`.\n"
         .to_owned();
-    for rule in rules {
-        page += &format!("\n## {}\n\n{}\n", rule.id, rule.explanation);
-        if !rule.fix.is_empty() {
-            page += &format!("\n**Fix:** {}\n", rule.fix);
-        }
-    }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/findings.md");
+    page.extend(ids.into_iter().filter_map(explain).map(|section| format!("\n{section}")));
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/rules.md");
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
         std::fs::write(path, &page).unwrap();
     }

@@ -269,6 +269,9 @@ impl Changes {
                 // An isolated master gets writes for seconds, so a new cause of loss there is no accident of timing.
                 let is_looser = |old: &Seen| seen.is(Event::MasterIsolated) && old.observed.is_empty() && !seen.observed.is_empty();
                 let turn = if turn == Turn::Same && old.is_some_and(is_looser) { Turn::Worse } else { turn };
+                // A Redis that was killed at a limit never got as far as evicting.
+                let is_cured = seen.is(Event::MemoryFull) && seen.errors.is_empty() && old.is_some_and(|old| !old.errors.is_empty());
+                let turn = if turn == Turn::Worse && is_cured { Turn::Better } else { turn };
                 let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
                 let syncs_less = shows(&seen, "appendfsync-no") && old.is_some_and(|old| shows(old, "appendfsync-everysec"));
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };

@@ -27,6 +27,10 @@ pub struct Reported {
 }
 
 impl Reported {
+    pub(crate) fn new(finding: Finding, system: &str, excerpt: Option<String>) -> Self {
+        Self { finding, system: system.into(), excerpt }
+    }
+
     pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
         let own = &self.finding;
         self.system == system && (&own.id, &own.subject, &own.place) == (&other.id, &other.subject, &other.place)

@@ -1,8 +1,10 @@
 //! A power cut loses the writes since the last sync.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -10,6 +12,7 @@ pub(super) const RULE: Rule = Rule {
     explanation: "By default Redis syncs its append-only file once a second. A power cut loses the writes of up to two seconds.",
     fix: "Set `appendfsync always` if no write may be lost. Each write then waits for the disk.",
     confirm,
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -28,4 +31,8 @@ pub(super) fn unsynced(context: &Context<'_>, policy: &str, why: &str) -> Option
     }
     let place = context.setting("appendfsync").or_else(|| context.setting("appendonly"));
     Some(Explanation { evidence: vec![format!("{dropped} bytes were not synced")], ..context.explain(why).at(place) })
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("appendfsync", "always")?])
 }

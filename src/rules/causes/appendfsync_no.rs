@@ -1,8 +1,10 @@
 //! Redis leaves syncing to the kernel.
 
 use crate::{
+    manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::Event,
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -12,6 +14,8 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `appendfsync everysec`, or `always` if no write may be lost.",
     predict,
     confirm,
+    example: Some(["redis.conf: appendfsync no", "redis.conf: appendfsync everysec"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -35,4 +39,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         _ => return Vec::new(),
     };
     vec![explanation.of_event(Event::PowerCut)]
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("appendfsync", "always")?])
 }

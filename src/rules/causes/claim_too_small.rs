@@ -1,8 +1,10 @@
 //! The claim cannot hold a full data set and its rewrite.
 
 use crate::{
+    manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{Event, capacity::size, result::Limit},
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -13,6 +15,8 @@ pub(super) const RULE: Rule = Rule {
         delete it with `--cascade=orphan`, and apply it again.",
     predict,
     confirm,
+    example: Some(["redis.conf: maxmemory 2gb", "redis.conf: maxmemory 256mb"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -32,4 +36,15 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let is_too_small = claim <= maxmemory && (config.is_on("appendonly", false) || !config.saves().is_empty());
     let why = format!("the claim of {} may not hold a full data set and its rewrite: maxmemory is {}", size(claim), size(maxmemory));
     Vec::from_iter(is_too_small.then(|| Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (claim, place) = facts.redis.claim_size(facts.set)?;
+    let data = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set)).unwrap_or(claim);
+    Some(vec![Edit::Set {
+        place,
+        is_entry: false,
+        keys: Vec::new(),
+        value: format!("{}Gi", data.saturating_mul(3).div_ceil(1 << 30)).into(),
+    }])
 }

@@ -8,6 +8,11 @@ pub(super) const RULE: Rule = Rule {
     fix: "Keep `cluster-config-file` on a persistent volume, and do not remove it at the start. Copy the current file there \
         first.",
     confirm,
+    check,
+    example: Some([
+        "redis.conf: cluster-enabled yes\nvolume: {emptyDir: {}, persistentVolumeClaim: null}",
+        "redis.conf: cluster-enabled yes",
+    ]),
     ..Rule::UNKNOWN
 };
 
@@ -26,4 +31,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             .roles(context.view())
             .endangers_data(),
     )
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_forgetful = facts.known("cluster-enabled", "no")? == "yes"
+        && !facts.redis.data.volume.outlives_the_pod()
+        && !facts.known("cluster-config-file", "")?.starts_with('/');
+    is_forgetful
+        .then(|| facts.warn("a replaced pod would not rejoin the cluster: nodes.conf goes with the pod").at(facts.redis.data.place.clone()))
 }

@@ -1,6 +1,11 @@
 //! Cluster nodes look for each other at old addresses.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    verdict::finding::Finding,
+};
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "cluster-stale-addresses",
@@ -8,6 +13,7 @@ pub(super) const RULE: Rule = Rule {
         `CLUSTERDOWN`.",
     fix: "Run `CLUSTER MEET` with the peers' current addresses at each start, or announce a stable address for each pod.",
     confirm,
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -29,4 +35,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(
         explanation.at(context.setting("cluster-config-file").or_else(|| context.setting("cluster-enabled"))).quote(context.cluster_down()),
     )
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (server, port) = (&facts.redis.server, facts.redis.server.port);
+    let peers = (0..facts.pods()).map(|ordinal| facts.pod_name(server, ordinal)).collect::<Option<Vec<_>>>();
+    let peers = peers.filter(|_| facts.value("lifecycle/postStart").is_none())?.join(" ");
+    // A node that knows no other one is left alone, so that the cluster can still be created.
+    let script = format!(
+        "(for round in $(seq 30); do sleep 2; redis-cli -p {port} cluster nodes | grep -q fail || continue; for peer in {peers}; do \
+    redis-cli -p {port} cluster meet $(getent hosts $peer | cut -d ' ' -f 1) {port}; done; done) >/dev/null 2>&1 &"
+    );
+    Some(vec![facts.set_in_container("lifecycle/postStart", json!({"exec": {"command": ["sh", "-c", script]}}))?])
 }

@@ -11,6 +11,8 @@ pub(super) const RULE: Rule = Rule {
     fix: "Pass the file as the first argument of `redis-server`. If it turns on `appendonly`, run `CONFIG SET appendonly yes` \
         first; if it changes `dir`, copy the data.",
     inspect,
+    check,
+    example: Some(["container: {args: [redis-server]}", "container: {args: [redis-server, /conf/redis.conf]}"]),
     ..Rule::UNKNOWN
 };
 
@@ -51,4 +53,11 @@ const USUAL: &[&str] = &["appendonly", "save", "dir", "maxmemory", "maxmemory-po
 
 fn sets(content: &str, names: &[&str]) -> bool {
     content.lines().filter_map(|line| line.split_whitespace().next()).any(|name| names.contains(&name))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let is_plain = server.config.files.is_empty() && facts.known("include", "").is_some() && facts.mention(server, &[".conf"]).is_none();
+    let file = facts.set.mounted_files(&facts.container(server)?).into_iter().find(|file| is_plain && file.path.ends_with("redis.conf"))?;
+    Some(facts.warn_at("args", format!("Redis would never read the mounted file {}: no argument names it", file.path)).endangers_data())
 }

@@ -1,10 +1,10 @@
 //! Redis may not write to its data directory.
 
 use crate::{
-    manifest::roles::Volume,
-    rules::{Rule, context::Context, explanation::Explanation, logs},
+    manifest::{Edit, roles::Volume},
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::view::ProblemKind,
-    verdict::survival::Cause,
+    verdict::{finding::Finding, survival::Cause},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -13,6 +13,9 @@ pub(super) const RULE: Rule = Rule {
         fails to save at shutdown. A read-only mount has the same effect.",
     fix: "Set `fsGroup` in the pod's `securityContext` to the group that Redis runs as.",
     confirm,
+    check,
+    example: Some(["pod: {securityContext: {runAsUser: 1000}}", "pod: {securityContext: {runAsUser: 1000, fsGroup: 1000}}"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -32,6 +35,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         released: context.crash().map(|crash| Cause { text: crash.text.clone(), place: crash.place.clone() }),
         ..context.explain("Redis cannot write to its data directory").quote(line.as_str())
     };
+    if context.upgraded_shard().is_some() {
+        return Some(explanation.fix("The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb dump.rdb`, and put that file on the volume."));
+    }
     let data = &context.facts.roles.redis.iter().find(|redis| redis.server.id == context.server().id)?.data;
     if line.contains("Read-only") || data.volume == Volume::Container {
         return Some(explanation.at(data.place.clone()).fix("Mount a writable volume at the data directory."));
@@ -42,4 +48,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         explanation
     })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let user = facts.value("securityContext/runAsUser")?.as_u64().filter(|user| *user != 0)?;
+    let is_claim =
+        matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. }) && !facts.is_compose(&facts.redis.server);
+    let is_given = facts.value("securityContext/fsGroup").is_some() || facts.mention(&facts.redis.server, &["chown", "chmod"]).is_some();
+    let why = format!("user {user} may not be allowed to write to a new disk: there is no fsGroup");
+    (is_claim && !is_given).then(|| facts.warn_at("securityContext/runAsUser", why))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let group = facts.value("securityContext/runAsGroup").or_else(|| facts.value("securityContext/runAsUser"))?;
+    Some(vec![facts.set_in_pod("securityContext/fsGroup", group.clone())?])
 }

@@ -1,6 +1,10 @@
 //! A data file is gone at the next start.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    manifest::{Edit, Place},
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "data-file-removed",
@@ -8,6 +12,12 @@ pub(super) const RULE: Rule = Rule {
         it.",
     fix: "Keep the data files between runs: do not remove or move them at the start.",
     confirm,
+    check,
+    example: Some([
+        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/dump.rdb']}]}",
+        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/temp-1.tmp']}]}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -38,4 +48,21 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     };
     let why = format!("Redis wrote the {kind} {file} in {directory}, and it was gone at the next start");
     is_gone.then(|| context.explain(why).at(removal.map(|(_, place)| place)).quote(proof))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (_, place) = removal(facts).filter(|_| facts.is_persistent())?;
+    Some(facts.warn("a script removes a data file at each start").at(place))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (command, place) = removal(facts)?;
+    Some(vec![Edit::replace(&place, "", &command, "true")])
+}
+
+/// A command that removes a snapshot or an append-only file.
+fn removal(facts: &Facts<'_>) -> Option<(String, Place)> {
+    let removes = |command: &&str| command.starts_with("rm ") && logs::has_any(command, &["dump.rdb", "*.rdb", "appendonly", "/data/*"]);
+    let lines = facts.lines(&facts.redis.server);
+    lines.iter().find_map(|(line, place)| Some((line.split([';', '&']).map(str::trim).find(removes)?.to_owned(), place.clone())))
 }

@@ -1,8 +1,10 @@
 //! The data directory is in the container itself.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    manifest::{Edit, roles::Volume},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::persistence::Storage,
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -11,6 +13,9 @@ pub(super) const RULE: Rule = Rule {
         nothing.",
     fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory starts empty.",
     confirm,
+    check,
+    example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -34,4 +39,38 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         )
     });
     Some(beside.unwrap_or_else(|| context.explain(why + &context.facts.unused_claim(context.server()))).endangers_data())
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (data, container) = (&facts.redis.data, facts.container(&facts.redis.server)?);
+    let (append_only, saves) = facts.persistence().filter(|_| data.volume == Volume::Container && facts.redis.unknown_dir.is_none())?;
+    let Some(mount) = claim_mount(facts) else {
+        return append_only.then(|| facts.warn(format!("the append-only file goes with the container: {} is on no volume", data.dir)));
+    };
+    let explanation = facts.warn(format!("the claim keeps nothing: the data directory {} is on no volume", data.dir));
+    // Only the official images are known to start in /data.
+    let is_known =
+        ["library/redis", "valkey/valkey"].contains(&container.image().repository.as_str()) && facts.redis.hidden_start.is_none();
+    Some(
+        explanation
+            .at(container.workload.object.place_of(&mount))
+            .certain_if(is_known && (append_only || saves) && !facts.redis.replicates),
+    )
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let directory = facts.redis.data.dir.as_str();
+    Some(vec![Edit::set(facts.object()?, &claim_mount(facts)?, directory)])
+}
+
+/// The pointer to the path at which the container mounts a claim for writing.
+fn claim_mount(facts: &Facts<'_>) -> Option<String> {
+    let container = facts.container(&facts.redis.server)?;
+    let is_claim = |name: &str| {
+        container.workload.claim_template(name).is_some()
+            || container.workload.volume(name).is_some_and(|(_, volume)| volume["persistentVolumeClaim"].is_object())
+    };
+    let (pointer, _) =
+        container.items("volumeMounts").find(|(_, mount)| mount["readOnly"] != true && mount["name"].as_str().is_some_and(is_claim))?;
+    Some(format!("{pointer}/mountPath"))
 }

@@ -1,9 +1,12 @@
 //! The volume of the data directory does not outlive the event.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    manifest::{Edit, roles::Volume},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{events::Destroys, persistence::Storage},
+    verdict::finding::Finding,
 };
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "data-on-temporary-volume",
@@ -11,6 +14,12 @@ pub(super) const RULE: Rule = Rule {
         volume is left behind by `docker compose down`.",
     fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts empty.",
     confirm,
+    check,
+    example: Some([
+        "volume: {emptyDir: {}, persistentVolumeClaim: null}",
+        "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: appendonly no",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -41,4 +50,31 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         explanation
     })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let data = &facts.redis.data;
+    let is_temporary = matches!(data.volume, Volume::EmptyDir { .. }) && facts.persistence()?.0 && !facts.redis.replicates;
+    is_temporary.then(|| {
+        facts.warn(format!("the append-only file goes with the pod: {} is on a temporary volume", data.dir)).at(data.place.clone())
+    })
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (server, object) = (&facts.redis.server, facts.object().filter(|object| facts.pods() == 1 && !object.is_of_compose())?);
+    let name = object.str_at(&format!("{}/name", facts.redis.data.mount))?;
+    let (pointer, _) = facts.workload(server)?.volume(name)?;
+    let idle = facts.set.idle_claims().into_values().find(|claim| claim.namespace() == object.namespace());
+    let claim = idle.map_or_else(|| format!("{}-data", object.name()), |claim| claim.name().to_owned());
+    let mut edits = vec![Edit::set(object, &pointer, json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}))];
+    if idle.is_none() {
+        let mut metadata = json!({"name": claim});
+        if object.places.contains_key("/metadata/namespace") {
+            metadata["namespace"] = object.namespace().into();
+        }
+        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec});
+        edits.push(Edit::Document { place: object.place_of(&pointer), object: claim });
+    }
+    Some(edits)
 }

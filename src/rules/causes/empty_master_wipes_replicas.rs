@@ -1,6 +1,10 @@
 //! A master restarts without its data and the replicas copy that.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "empty-master-wipes-replicas",
@@ -8,6 +12,12 @@ pub(super) const RULE: Rule = Rule {
         full resync.",
     fix: "Give the master persistent data, or delay its restart until a replica is promoted.",
     confirm,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  save \"\"",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -30,4 +40,15 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         None => context.explain(why),
     };
     Some(explanation.quote(resync).endangers_data())
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_forgetful = !facts.sentinels().is_empty() && facts.persistence()? == (false, false);
+    is_forgetful.then(|| {
+        facts.warn_of("save", "a master that restarts before the Sentinels notice would wipe its replicas: it writes nothing to disk")
+    })
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("appendonly", "yes")?])
 }

@@ -1,8 +1,10 @@
 //! A full Redis evicts keys that have no expiry.
 
 use crate::{
+    manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{Event, WhenFull, capacity::size},
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -11,6 +13,11 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `maxmemory-policy noeviction`, so that a full Redis refuses writes. With `volatile-lru` it evicts only keys that expire.",
     predict,
     confirm,
+    example: Some([
+        "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
+        "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy volatile-lru",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -30,4 +37,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let policy = server.config.value("maxmemory-policy").filter(|policy| is_store && policy.starts_with("allkeys"));
     let why = policy.map(|policy| format!("a full Redis would evict data that it persists: the policy is {policy}"));
     Vec::from_iter(why.map(|why| Explanation::new(server, why).at(Facts::setting(server, "maxmemory-policy")).of_event(Event::MemoryFull)))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("maxmemory-policy", "noeviction")?])
 }

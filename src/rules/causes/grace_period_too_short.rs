@@ -1,15 +1,24 @@
 //! The grace period ends before Redis has saved.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, logs},
-    survival::result::Limit,
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::{capacity::size, result::Limit},
+    verdict::finding::Finding,
 };
+use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "grace-period-too-short",
     explanation: "At SIGTERM Redis waits for its replicas and writes a snapshot. It is killed if the grace period ends first.",
     fix: "Raise `terminationGracePeriodSeconds`.",
     confirm,
+    check,
+    example: Some([
+        "redis.conf: |\n  appendonly no\n  maxmemory 8gb",
+        "redis.conf: |\n  appendonly no\n  maxmemory 8gb\npod: {terminationGracePeriodSeconds: 300}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -34,3 +43,21 @@ fn advise(context: &Context<'_>, explanation: Explanation) -> Explanation {
 }
 
 pub(super) const KILLED: &str = "Redis was killed before it could save: SIGTERM did not end it within its grace period";
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let bytes = facts.redis.maxmemory().flatten().filter(|_| facts.is_persistent() && facts.persistence() == Some((false, true)))?;
+    let why = format!("the grace period of {} s may end before Redis has saved {}", grace(facts), size(bytes));
+    (grace(facts) < bytes / SAVED_PER_SECOND).then(|| facts.warn_at("terminationGracePeriodSeconds", why))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let needed = facts.redis.maxmemory().flatten().unwrap_or(0) / SAVED_PER_SECOND;
+    Some(vec![facts.set_in_pod("terminationGracePeriodSeconds", grace(facts).max(needed).saturating_mul(3).max(60))?])
+}
+
+/// Bytes of small keys that a fast core saves.
+const SAVED_PER_SECOND: u64 = 100 << 20;
+
+fn grace(facts: &Facts<'_>) -> u64 {
+    facts.value("terminationGracePeriodSeconds").and_then(Value::as_u64).unwrap_or(30)
+}

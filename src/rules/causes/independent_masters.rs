@@ -1,9 +1,10 @@
 //! Masters that do not know each other share a Service or a claim.
 
 use crate::{
-    manifest::roles::Volume,
-    rules::{Facts, Rule, explanation::Explanation},
+    manifest::{Edit, roles::Volume},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{observation::Observation, view::Topology},
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -11,7 +12,11 @@ pub(super) const RULE: Rule = Rule {
     explanation: "More `replicas` do not make Redis replicate. Behind one Service each connection sees other data; on one claim the \
         pods overwrite each other's files.",
     fix: "Set `replicas: 1`, or set up replication with a claim for each pod. Only the data of one master remains.",
+    confirm,
     inspect,
+    check,
+    example: Some(["spec: {replicas: 3}", "spec: {replicas: 3}\nservice: {clusterIP: None}"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -32,4 +37,29 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     };
     let explanation = Explanation::new(server, format!("the {masters} replicas of the workload are independent masters {risk}"));
     vec![explanation.at(facts.workload_field(server, "/spec/replicas")).roles(&observation.before.view).predicted().endangers_data()]
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_split =
+        facts.pods() > 1 && !facts.redis.replicates && facts.known("cluster-enabled", "no")? == "no" && facts.sentinels().is_empty();
+    let service = facts.redis.server.services.iter().find(|service| is_split && !service.headless)?;
+    let why =
+        format!("the {} pods behind Service {} do not replicate: a client may not find what it wrote", facts.pods(), service.key.name);
+    Some(facts.warn(why).at(facts.object()?.place_of("/spec/replicas")).endangers_data())
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![Edit::set(facts.object()?, "/spec/replicas", 1)])
+}
+
+/// Several masters wrote to the same files, and one of them lost its writes.
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let source = context.shard()?.persistence.source.as_ref().filter(|source| source.starts_with("claim"))?;
+    let (facts, shards) = (context.facts, &context.observation.shards);
+    let first = &shards.first().filter(|_| context.observation.topology == Topology::Independent)?.persistence;
+    let is_shared = shards.iter().all(|shard| (&shard.persistence.source, &shard.persistence.within) == (&first.source, &first.within));
+    let has_own_folder = facts.object()?.at(&format!("{}/subPathExpr", facts.redis.data.mount)).is_some();
+    let why = format!("the {} pods are independent masters and overwrite each other's files on {source}", shards.len());
+    (is_shared && !has_own_folder && first.append_only && shards.len() > 1)
+        .then(|| context.explain(why).at(facts.workload_field(context.server(), "/spec/replicas")).endangers_data())
 }

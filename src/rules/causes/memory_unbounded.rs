@@ -10,12 +10,22 @@ pub(super) const RULE: Rule = Rule {
     explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of memory and kills it or its neighbours.",
     fix: "Set `maxmemory`, and a memory limit of twice that.",
     inspect,
+    check,
+    example: Some(["container: {resources: {}}", "redis.conf: maxmemory 1gb"]),
     ..Rule::UNKNOWN
 };
+
+const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let is_unbounded = observation.event == Some(Event::MemoryFull)
         && observation.capacity.as_ref().is_some_and(|capacity| capacity.maxmemory_bytes.or(capacity.memory_limit_bytes).is_none());
-    let why = "Redis may fill its node: it has neither maxmemory nor a memory limit";
-    Vec::from_iter(is_unbounded.then(|| Explanation::new(&facts.redis.server, why).predicted().of_event(Event::MemoryFull)))
+    Vec::from_iter(is_unbounded.then(|| Explanation::new(&facts.redis.server, WHY).predicted().of_event(Event::MemoryFull)))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_unbounded = facts.redis.maxmemory()?.is_none()
+        && facts.redis.memory_limit(facts.set).is_none()
+        && facts.set.of_kind("LimitRange").next().is_none();
+    is_unbounded.then(|| facts.warn(WHY))
 }

@@ -5,11 +5,13 @@ mod append_only_file_ignored;
 mod append_only_ignores_snapshot;
 mod appendfsync_everysec;
 mod appendfsync_no;
+mod budget_blocks_drain;
 mod claim_too_small;
 mod clients_cannot_connect;
 mod cluster_node_loses_identity;
 mod cluster_not_formed;
 mod cluster_stale_addresses;
+mod comment_after_setting;
 mod compose_no_restart_policy;
 mod config_file_not_read;
 mod container_does_not_start;
@@ -21,21 +23,30 @@ mod data_on_temporary_volume;
 mod data_path_changed;
 mod empty_master_wipes_replicas;
 mod eviction_drops_data;
+mod exporter_cannot_log_in;
+mod exposed_without_password;
+mod floating_image_tag;
 mod grace_period_too_short;
 mod image_change_not_tested;
 mod image_not_available;
 mod independent_masters;
+mod memory_request_below_maxmemory;
 mod memory_unbounded;
+mod misspelt_setting;
 mod no_automatic_failover;
+mod no_disruption_budget;
+mod no_headless_service;
 mod no_master;
 mod no_promotable_replica;
 mod old_data_not_persistent;
 mod out_of_memory;
+mod password_outside_secret;
 mod persistence_off;
 mod pod_not_created;
 mod pod_unschedulable;
 mod pod_without_controller;
 mod pods_overlap;
+mod policy_blocks_replication;
 mod probe_kills_on_full_volume;
 mod probe_kills_redis;
 mod protected_mode;
@@ -43,10 +54,13 @@ mod readiness_probe_fails;
 mod ready_while_loading;
 mod replica_cannot_connect;
 mod replica_cannot_log_in;
+mod replicas_on_one_node;
 mod rollback_loses_data;
 mod rollout_waits_for_volume;
 mod second_master;
 mod sentinel_cannot_log_in;
+mod sentinel_cannot_resolve;
+mod sentinel_config_read_only;
 mod sentinel_counts_dead_peers;
 mod sentinel_monitors_wrong_address;
 mod sentinel_never_starts;
@@ -57,6 +71,7 @@ mod sigterm_not_delivered;
 mod snapshot_only;
 mod split_brain_writes;
 mod too_few_replicas_to_write;
+mod too_few_sentinels;
 mod update_refused;
 mod variable_without_effect;
 mod volume_replaced;
@@ -91,6 +106,7 @@ pub(super) const RULES: &[Rule] = &[
     probe_kills_redis::RULE,
     sigterm_not_delivered::RULE,
     grace_period_too_short::RULE,
+    independent_masters::RULE,
     pods_overlap::RULE,
     data_file_removed::RULE,
     acl_blocks_transaction_replay::RULE,
@@ -119,10 +135,24 @@ pub(super) const RULES: &[Rule] = &[
     too_few_replicas_to_write::RULE,
     service_selects_replicas::RULE,
     clients_cannot_connect::RULE,
-    independent_masters::RULE,
     compose_no_restart_policy::RULE,
     config_file_not_read::RULE,
     setting_without_effect::RULE,
     variable_without_effect::RULE,
     memory_unbounded::RULE,
+    misspelt_setting::RULE,
+    sentinel_cannot_resolve::RULE,
+    sentinel_config_read_only::RULE,
+    too_few_sentinels::RULE,
+    replicas_on_one_node::RULE,
+    no_disruption_budget::RULE,
+    budget_blocks_drain::RULE,
+    exposed_without_password::RULE,
+    password_outside_secret::RULE,
+    exporter_cannot_log_in::RULE,
+    policy_blocks_replication::RULE,
+    floating_image_tag::RULE,
+    memory_request_below_maxmemory::RULE,
+    no_headless_service::RULE,
+    comment_after_setting::RULE,
 ];

@@ -1,7 +1,7 @@
 //! Nothing can take over from the master.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::{Member, Topology},
 };
 
@@ -11,6 +11,11 @@ pub(super) const RULE: Rule = Rule {
         masters.",
     fix: "Add three Sentinels, and let clients ask them for the master.",
     confirm,
+    check,
+    example: Some([
+        "redis.conf: replicaof redis-0.redis 6379",
+        "redis.conf: replicaof redis-0.redis 6379\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+    ]),
     ..Rule::UNKNOWN
 };
 
@@ -39,4 +44,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         _ => return None,
     };
     Some(explanation.roles(context.view()))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_manual = facts.redis.server.config.setting("replicaof").is_some() && facts.roles.sentinels.is_empty();
+    is_manual.then(|| facts.warn_of("replicaof", "nothing would promote a replica if the master fails: there are no Sentinels"))
 }

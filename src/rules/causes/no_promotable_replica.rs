@@ -1,12 +1,22 @@
 //! The Sentinels find no replica to promote.
 
-use crate::rules::{Facts, Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "no-promotable-replica",
     explanation: "Sentinel promotes only a replica that it reaches and whose `replica-priority` is not 0.",
     fix: "Keep a replica on another node than the master, and let it announce an address that the Sentinels reach.",
     confirm,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: replica-priority 0",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: replica-priority 10",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -28,4 +38,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         context.explain("the Sentinels found no replica fit for promotion")
     };
     Some(explanation.quote(line).roles(view))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_barred = !facts.sentinels().is_empty() && facts.known("replica-priority", "100")? == "0";
+    is_barred.then(|| facts.warn_of("replica-priority", "the Sentinels would never promote these replicas: replica-priority is 0"))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("replica-priority", "100")?])
 }

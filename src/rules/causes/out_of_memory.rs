@@ -1,6 +1,7 @@
 //! The kernel kills a container that exceeds its memory limit.
 
 use crate::{
+    manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{
         Event,
@@ -8,6 +9,7 @@ use crate::{
         result::{Limit, SymptomKind},
         view::ProblemKind,
     },
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -16,6 +18,11 @@ pub(super) const RULE: Rule = Rule {
     fix: "Raise the memory limit, or keep less data.",
     predict,
     confirm,
+    example: Some([
+        "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 1Gi}}}",
+        "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 2Gi}}}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -59,4 +66,13 @@ fn explain(start: Explanation, facts: &Facts<'_>, maxmemory: Option<u64>, limit:
     };
     let why = format!("{} when it is full: {sizes}", start.why);
     Explanation { why, ..start }.at(facts.field(server, "resources/limits/memory")).fix(fix)
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let limit = facts.redis.memory_limit(facts.set)?;
+    Some(vec![match facts.redis.maxmemory()? {
+        Some(bytes) => facts
+            .set_in_container("resources/limits/memory", format!("{}Mi", bytes.saturating_mul(2).max(limit / 2 * 3).div_ceil(1 << 20)))?,
+        None => facts.configure("maxmemory", &format!("{}mb", limit >> 21))?,
+    }])
 }

@@ -1,12 +1,19 @@
 //! Redis writes nothing to disk.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "persistence-off",
     explanation: "With `appendonly no` and `save \"\"`, every restart begins with no data.",
     fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
     confirm,
+    check,
+    example: Some(["redis.conf: |\n  appendonly no\n  save \"\"", "redis.conf: save \"\""]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -33,4 +40,13 @@ pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation
         None => RULE.fix.to_owned(),
     };
     explanation.fix(fix).endangers_data()
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_unused = facts.persistence()? == (false, false) && facts.redis.data.volume.outlives_the_pod();
+    is_unused.then(|| facts.warn_of("save", "the volume keeps nothing: appendonly is off and save is empty").endangers_data())
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("appendonly", "yes")?])
 }

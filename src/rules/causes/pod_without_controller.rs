@@ -1,7 +1,7 @@
 //! Nothing replaces a bare Pod.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{result::SymptomKind, view::ProblemKind},
 };
 
@@ -10,6 +10,8 @@ pub(super) const RULE: Rule = Rule {
     explanation: "A Pod that belongs to no workload is gone for good once it is deleted or evicted.",
     fix: "Run Redis in a StatefulSet. Keep its claim, or copy the data first.",
     confirm,
+    check,
+    example: Some(["kind: Pod", "kind: StatefulSet"]),
     ..Rule::UNKNOWN
 };
 
@@ -18,4 +20,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let object = context.facts.workload(context.server())?.object;
     let why = format!("{} is a Pod by itself: no controller creates it again", object.key());
     (object.kind() == "Pod").then(|| context.explain(why).at(object.place.clone()).endangers_data())
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    (facts.object()?.kind() == "Pod").then(|| facts.warn("nothing would replace this Pod after its deletion or the loss of its node"))
 }

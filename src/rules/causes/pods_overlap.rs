@@ -1,10 +1,12 @@
 //! The new pod runs before the old one has stopped.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, logs},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{Event, result::SymptomKind},
-    verdict::survival::Cause,
+    verdict::{finding::Finding, survival::Cause},
 };
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "pods-overlap",
@@ -12,6 +14,9 @@ pub(super) const RULE: Rule = Rule {
         saves afterwards. `Recreate` prevents this in a rollout, but not when a pod is deleted or evicted.",
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
     confirm,
+    check,
+    example: Some(["kind: Deployment", "kind: Deployment\nspec: {strategy: {type: Recreate}}"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -50,4 +55,19 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             .fix("Use a StatefulSet with the same claim: it waits until the old pod is gone.")
             .endangers_data()
     })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let object = facts.object().filter(|object| object.kind() == "Deployment" && !object.is_of_compose() && facts.is_persistent())?;
+    let overlaps =
+        object.str_at("/spec/strategy/type") != Some("Recreate") && object.at("/spec/strategy/rollingUpdate/maxSurge") != Some(&0.into());
+    overlaps.then(|| {
+        facts
+            .warn("a rollout would start the new pod on the volume of the old one, which still writes")
+            .at(object.place_of("/spec/strategy"))
+    })
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![Edit::set(facts.object().filter(|object| object.kind() == "Deployment")?, "/spec/strategy", json!({"type": "Recreate"}))])
 }

@@ -1,9 +1,12 @@
 //! The liveness probe restarts a Redis that cannot write its files.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::Limit,
+    verdict::finding::Finding,
 };
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "probe-kills-on-full-volume",
@@ -11,6 +14,12 @@ pub(super) const RULE: Rule = Rule {
         what Redis could not write.",
     fix: "Let the liveness probe accept any answer: `redis-cli ping` without `-e` or `grep`, or a `tcpSocket`.",
     confirm,
+    check,
+    example: Some([
+        "container: {livenessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
+        "container: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -21,4 +30,15 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .filter(|probe| probe.passes == Some(false) && (context.limit(Limit::Liveness).is_some() || context.shard().is_some()))?;
     let explanation = context.explain("the liveness probe restarts Redis while its volume is full").at(context.field("livenessProbe"));
     Some(explanation.quote(capacity.reply.as_deref()))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_strict =
+        facts.is_persistent() && facts.needs_pong("livenessProbe")? && facts.mention(&facts.redis.server, &["misconf"]).is_none();
+    is_strict
+        .then(|| facts.warn_at("livenessProbe", "the liveness probe would restart Redis while its volume is full: it accepts only PONG"))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.set_in_container("livenessProbe/exec", json!({"command": ["redis-cli", "ping"]}))?])
 }

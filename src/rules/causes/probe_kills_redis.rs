@@ -1,9 +1,12 @@
 //! A liveness or startup probe restarts the container.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, logs},
-    survival::{result::Limit, view::ProblemKind},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::{capacity::size, result::Limit, view::ProblemKind},
+    verdict::finding::Finding,
 };
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "probe-kills-redis",
@@ -11,6 +14,12 @@ pub(super) const RULE: Rule = Rule {
         again. A probe that can never pass has the same effect.",
     fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept `LOADING`.",
     confirm,
+    check,
+    example: Some([
+        "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
+        "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -52,3 +61,27 @@ fn advise(context: &Context<'_>, explanation: Explanation, probe: &str) -> Expla
         None => explanation,
     }
 }
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let liveness = facts.value("livenessProbe").filter(|_| facts.needs_pong("livenessProbe") == Some(true) && facts.is_persistent())?;
+    let number = |field: &str, default| liveness[field].as_u64().unwrap_or(default);
+    let seconds =
+        number("initialDelaySeconds", 0).saturating_add(number("failureThreshold", 3).saturating_mul(number("periodSeconds", 10)));
+    let bytes = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set))?;
+    let is_guarded = facts.value("startupProbe").is_some() && facts.needs_pong("startupProbe") != Some(false);
+    let why = format!("the liveness probe may kill Redis while it loads: it allows {seconds} s for up to {}", size(bytes));
+    (!is_guarded && seconds < bytes / LOADED_PER_SECOND).then(|| facts.warn_at("livenessProbe", why))
+}
+
+fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    if finding.text.contains("startup probe") {
+        let threshold = facts.value("startupProbe")?["failureThreshold"].as_u64().unwrap_or(3);
+        return Some(vec![facts.set_in_container("startupProbe/failureThreshold", threshold.saturating_mul(10).max(60))?]);
+    }
+    let liveness = facts.value("livenessProbe").filter(|_| finding.text.contains("loads"))?;
+    let startup = json!({"exec": liveness.get("exec")?, "periodSeconds": 2, "timeoutSeconds": liveness["timeoutSeconds"].as_u64().unwrap_or(1), "failureThreshold": 300});
+    Some(vec![facts.set_in_container("startupProbe", startup)?])
+}
+
+/// Bytes of small keys that a fast core loads.
+const LOADED_PER_SECOND: u64 = 200 << 20;

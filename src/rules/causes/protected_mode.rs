@@ -1,7 +1,7 @@
 //! Redis refuses other hosts.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
@@ -10,6 +10,8 @@ pub(super) const RULE: Rule = Rule {
     explanation: "In protected mode, a Redis without a password accepts connections only from its own pod.",
     fix: "Set `requirepass`, or `protected-mode no`.",
     confirm,
+    check,
+    example: Some(["redis.conf: protected-mode yes", "redis.conf: |\n  protected-mode yes\n  requirepass example"]),
     ..Rule::UNKNOWN
 };
 
@@ -19,4 +21,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let why = format!("{program} serves no other pod: it is in protected mode and has no password");
     let cause = context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
     Some(Explanation { released: Some(cause), ..context.explain(why).at(context.setting("protected-mode")) })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let has_login = facts.known("requirepass", "") != Some("")
+        || ["user", "aclfile"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
+    (facts.known("protected-mode", "no")? == "yes" && !has_login)
+        .then(|| facts.warn_of("protected-mode", "Redis would serve no other pod: it is in protected mode and has no password"))
 }

@@ -1,7 +1,7 @@
 //! A Service sends clients to a Redis that is loading.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::Limit,
 };
 
@@ -11,6 +11,11 @@ pub(super) const RULE: Rule = Rule {
         none, is in its Services, and clients get `LOADING`.",
     fix: "Let the readiness probe pass only on `PONG`: `redis-cli ping | grep -q PONG`.",
     confirm,
+    check,
+    example: Some([
+        "container: {readinessProbe: {exec: {command: [redis-cli, ping]}}}",
+        "container: {readinessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
+    ]),
     ..Rule::UNKNOWN
 };
 
@@ -25,4 +30,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     };
     let why = format!("{} sends clients to a Redis that still loads its data: {why}", context.observation.route);
     Some(context.explain(why).at(context.field("readinessProbe")))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_exposed = facts.is_persistent()
+        && !facts.is_compose(&facts.redis.server)
+        && facts.redis.server.services.iter().any(|service| !service.headless);
+    let is_guarded = |probe| facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false);
+    let why = "a Service would send clients to a Redis that still loads its data: no readiness probe waits for PONG";
+    (is_exposed && !is_guarded("readinessProbe") && !is_guarded("startupProbe")).then(|| facts.warn_at("readinessProbe", why))
 }

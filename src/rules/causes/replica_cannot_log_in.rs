@@ -1,8 +1,10 @@
 //! The master refuses the password of a replica.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, logs},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::view::ProblemKind,
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -10,6 +12,12 @@ pub(super) const RULE: Rule = Rule {
     explanation: "A replica logs in with `masterauth`. The first master needs it too, because it becomes a replica after a failover.",
     fix: "Set `masterauth` to the master's password on every Redis.",
     confirm,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  requirepass example\n  masterauth example",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -28,4 +36,20 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             .at(context.setting("masterauth").or_else(|| context.setting("requirepass")).or_else(|| context.replicaof()))
             .quote(line),
     )
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let follows = facts.redis.replicates || !facts.sentinels().is_empty();
+    let lacks_login = follows && facts.redis.password.is_some() && facts.known("masterauth", "")?.is_empty();
+    let is_mentioned = || facts.mention(&facts.redis.server, &["masterauth", "primaryauth"]).is_some();
+    (lacks_login && !is_mentioned())
+        .then(|| facts.warn_of("requirepass", "a replica could not log in to its master: there is a password and no masterauth"))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    // The password as it is written, which may be a variable.
+    let lines = facts.lines(server);
+    let written = lines.iter().find_map(|(line, _)| line.split_once("requirepass ")?.1.split_whitespace().next())?;
+    Some(vec![facts.configure("masterauth", written)?])
 }

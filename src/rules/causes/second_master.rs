@@ -1,8 +1,10 @@
 //! More than one Redis of a replicated set stays master.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{result::SymptomKind, view::ProblemKind},
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -10,6 +12,12 @@ pub(super) const RULE: Rule = Rule {
     explanation: "A pod that always starts as master does so after a failover too. Clients then write to two data sets.",
     fix: "At each start, follow the current master: ask the Sentinels for it. The Redis that becomes a replica loses its data.",
     confirm,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, 'exec redis-server --replicaof $(redis-cli -h redis -p 26379 sentinel get-master-addr-by-name m)']}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -23,4 +31,41 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let server = context.facts.server_of(extra);
     let why = format!("{count} masters {when} ({}): {} follows no other Redis, so the data is split", pods.join(", "), extra.pod);
     Some(Explanation::new(server, why).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view).endangers_data())
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let is_fixed = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
+    let asks = || facts.mention(server, &["get-master-addr", "sentinel master", "26379"]).is_some();
+    let why = "the first master would start as master again after a failover: nothing asks the Sentinels at the start";
+    (is_fixed && !asks()).then(|| facts.warn(why).at(facts.mention(server, &["replicaof", "slaveof"])))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (server, sentinel) = (&facts.redis.server, *facts.sentinels().first()?);
+    let (name, theirs, port) = (&sentinel.monitors.first()?.name, &sentinel.server, server.port);
+    let pods: Option<Vec<String>> = (0..theirs.replicas?).map(|ordinal| facts.pod_name(theirs, ordinal)).collect();
+    let hosts = pods.map(|pods| pods.join(" ")).or_else(|| Some(theirs.services.first()?.key.name.clone()))?;
+    let mut lines = vec![
+        format!("for sentinel in {hosts}; do"),
+        format!(
+            "  current=$(timeout 1 redis-cli -h $sentinel -p {} sentinel get-master-addr-by-name {name} 2>/dev/null | head -n 1);",
+            theirs.port
+        ),
+        "  case $current in ''|*' '*) continue ;; esac;".into(),
+        format!("  role='--replicaof '$current' {port}';"),
+        "  case $current in $(hostname -i)|$HOSTNAME.*) role='--replicaof no one' ;; esac;".into(),
+        "  break;".into(),
+        "done;".into(),
+    ];
+    if !facts.redis.replicates {
+        lines.insert(0, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac;", facts.pod_name(server, 0)?));
+    }
+    let Some((_, place)) = facts.script_line(server) else {
+        let script: Vec<&str> = lines.iter().map(|line| line.trim()).collect();
+        return Some(vec![facts.wrap(server, &format!("{} exec \"$@\" $role", script.join(" ")))?]);
+    };
+    let mut lines: Vec<String> = lines.iter().map(|line| line.strip_suffix(';').unwrap_or(line).to_owned()).collect();
+    lines.insert(0, "# Follow the master that the Sentinels name, if any of them is up.".into());
+    Some(vec![Edit::Insert { place, lines }, facts.add_arguments(server, &["${role:-}"])?])
 }

@@ -11,6 +11,11 @@ pub(super) const RULE: Rule = Rule {
         Sentinels with `sentinel-pass` or its own `requirepass`.",
     fix: "Set `sentinel auth-pass` to the master's password.",
     confirm,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
+        "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel auth-pass m example\nredis.conf: requirepass example",
+    ]),
     ..Rule::UNKNOWN
 };
 
@@ -50,4 +55,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
                 .fix(format!("Set `sentinel {setting}` to the password of {whom}.")),
         )
     })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    facts.redis.password.as_ref()?;
+    let has_login = |server| facts.mention(server, &["auth-pass"]).is_some() || Facts::sentinel_setting(server, "auth-pass").is_some();
+    let sentinel = facts.sentinels().into_iter().find(|sentinel| !sentinel.monitors.is_empty() && !has_login(&sentinel.server))?;
+    let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
+    Some(Explanation::new(&sentinel.server, why).at(facts.monitor_line(&sentinel.server)))
 }

@@ -1,12 +1,14 @@
 //! Replaced Sentinels still count towards the majority.
 
 use crate::{
+    manifest::{Edit, roles::Server},
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{
         observation::Observation,
         result::SymptomKind,
         view::{Member, Monitor},
     },
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -17,6 +19,12 @@ pub(super) const RULE: Rule = Rule {
         one at a time.",
     confirm,
     inspect,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 6379 2",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -60,4 +68,39 @@ fn dead(observation: &Observation, monitor: &Monitor) -> u64 {
 fn explain(facts: &Facts<'_>, member: &Member, why: String) -> Explanation {
     let server = facts.server_of(member);
     Explanation::new(server, why).at(facts.mention(server, &["myid"]).or_else(|| facts.monitor_line(server)))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let forgets = |server: &Server| {
+        let is_temporary = |file: &String| {
+            file.starts_with("/tmp/") || !file.starts_with(&facts.redis.data.mount_path) || !facts.redis.data.volume.outlives_the_pod()
+        };
+        let is_own = server.id.workload == facts.redis.server.id.workload;
+        is_own
+            && server.config.files.first().is_some_and(is_temporary)
+            && facts.mention(server, &["myid"]).is_none()
+            && Facts::sentinel_setting(server, "myid").is_none()
+    };
+    let server = &facts.sentinels().into_iter().find(|sentinel| forgets(&sentinel.server))?.server;
+    Some(
+        Explanation::new(server, "a replaced Sentinel may get a new id, and the others would still count the old one")
+            .at(facts.monitor_line(server)),
+    )
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    // Only the pods of a StatefulSet keep their names.
+    let server = &facts.sentinels().into_iter().find(|sentinel| sentinel.server.id.workload.kind == "StatefulSet")?.server;
+    let (id, lines) = ("$(echo $HOSTNAME | sha1sum | cut -c1-40)", facts.lines(server));
+    // A shell expands a here-document unless its delimiter is quoted.
+    let opens = |line: &str| line.split_once("<<").is_some_and(|(_, delimiter)| !delimiter.contains(['\'', '"']));
+    let mut document = lines.iter().skip_while(|(line, _)| !opens(line)).skip(1);
+    if let Some((_, place)) = document.find(|(line, _)| line.starts_with("sentinel monitor")) {
+        return Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("sentinel myid {id}")] }]);
+    }
+    let arguments = format!("--sentinel myid {id}");
+    Some(vec![match facts.script_line(server) {
+        Some(_) => facts.add_arguments(server, &[&arguments])?,
+        None => facts.wrap(server, &format!("exec \"$@\" {arguments}"))?,
+    }])
 }

@@ -1,6 +1,10 @@
 //! Too few Sentinels are left to agree on a failover.
 
-use crate::rules::{Facts, Rule, context::Context, explanation::Explanation};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-quorum-unreachable",
@@ -9,6 +13,8 @@ pub(super) const RULE: Rule = Rule {
     fix: "Run at least three Sentinels on different nodes, with a majority of them as the quorum.",
     predict,
     confirm,
+    example: Some(["sentinel.conf: sentinel monitor m 10.0.0.1 6379 4", "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -60,4 +66,22 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         Some(if all < 3 { explanation } else { explanation.fix(format!("Set the quorum to {}.", all / 2 + 1)) })
     })
     .collect()
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let sentinels = facts.sentinels();
+    let all = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
+    let mut edits = Vec::new();
+    if let ([only], ..3) = (&sentinels[..], all) {
+        edits.push(Edit::set(facts.set.get(&only.server.id.workload)?, "/spec/replicas", 3));
+    }
+    let majority = all.max(3) / 2 + 1;
+    for monitor in sentinels.iter().flat_map(|sentinel| &sentinel.monitors) {
+        let (port, quorum) = (monitor.port?, monitor.quorum?);
+        edits.extend(
+            (u64::from(quorum) > majority)
+                .then(|| Edit::replace(&monitor.place, "monitor", &format!(" {port} {quorum}"), format!(" {port} {majority}"))),
+        );
+    }
+    Some(edits)
 }

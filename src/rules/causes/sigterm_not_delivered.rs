@@ -1,8 +1,9 @@
 //! SIGTERM does not reach Redis.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, logs},
-    verdict::survival::Cause,
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    verdict::{finding::Finding, survival::Cause},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -10,6 +11,12 @@ pub(super) const RULE: Rule = Rule {
     explanation: "Only the first process of a container gets SIGTERM. A shell does not pass it on, so Redis is killed without saving.",
     fix: "Start Redis with `exec redis-server`, so that it is the first process of the container.",
     confirm,
+    check,
+    example: Some([
+        "container: {args: [sh, -c, 'echo start; redis-server']}",
+        "container: {args: [sh, -c, 'echo start; exec redis-server']}",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -28,4 +35,17 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     });
     let place = context.facts.mention(context.server(), &["redis-server", "valkey-server"]).or_else(|| context.field("command"));
     Some(Explanation { released, evidence: vec![ready.to_owned()], ..explanation.at(place) })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (line, place) =
+        facts.start_line(&facts.redis.server).filter(|_| facts.persistence() == Some((false, true)) && facts.is_persistent())?;
+    let is_child = (place.column == 0 || line.contains([';', '&'])) && facts.mention(&facts.redis.server, &["exec ", "trap "]).is_none();
+    is_child.then(|| facts.warn("a shell may keep SIGTERM from Redis, which would then be killed without saving").at(place))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (line, place) = facts.start_line(&facts.redis.server)?;
+    let program = line.split([' ', ';']).find(|word| word.ends_with("-server"))?;
+    Some(vec![Edit::replace(&place, "", program, format!("exec {program}"))])
 }

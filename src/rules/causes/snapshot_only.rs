@@ -1,12 +1,19 @@
 //! A killed Redis has only its last snapshot.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "snapshot-only",
     explanation: "Without the append-only file, a kill loses every write since the last snapshot.",
     fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
     confirm,
+    check,
+    example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -17,4 +24,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
     let why = "appendonly is off: Redis loses what it has written since its last snapshot when it is killed";
     Some(super::persistence_off::advise_append_only(context, context.explain(why).at(context.setting("appendonly"))))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_exposed = facts.persistence()? == (false, true) && facts.is_persistent();
+    is_exposed
+        .then(|| facts.warn_of("appendonly", "a kill would lose all writes since the last snapshot: appendonly is off").endangers_data())
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("appendonly", "yes")?])
 }

@@ -1,8 +1,10 @@
 //! The old master takes writes after a replica was promoted.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{result::SymptomKind, view::Topology},
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -10,6 +12,12 @@ pub(super) const RULE: Rule = Rule {
     explanation: "A master that is cut off keeps acknowledging writes, and drops them when it rejoins as a replica.",
     fix: "Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to the seconds of writes that you can lose.",
     confirm,
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
+    ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -29,4 +37,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.setting("min-replicas-to-write"))
     })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_unguarded = !facts.sentinels().is_empty() && facts.known("min-replicas-to-write", "0")? == "0";
+    is_unguarded.then(|| {
+        facts.warn_of(
+            "min-replicas-to-write",
+            "a master that is cut off would keep taking writes and drop them later: min-replicas-to-write is 0",
+        )
+    })
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.configure("min-replicas-to-write", "1")?])
 }

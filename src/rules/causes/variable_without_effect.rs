@@ -8,6 +8,10 @@ pub(super) const RULE: Rule = Rule {
         script passes them on.",
     fix: "Pass the value as an argument of `redis-server`, or remove the variable.",
     predict,
+    example: Some([
+        "container: {env: [{name: REDIS_PASSWORD, value: example}]}",
+        "container: {env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, $(REDIS_PASSWORD)]}",
+    ]),
     ..Rule::UNKNOWN
 };
 

@@ -1,0 +1,26 @@
+//! Redis requests less memory than it is meant to use.
+
+use crate::{
+    manifest::Quantity,
+    rules::{Facts, Rule, explanation::Explanation},
+    survival::capacity::size,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "memory-request-below-maxmemory",
+    explanation: "The scheduler reserves only the request. The kubelet evicts the pods first that use more than they request.",
+    fix: "Request at least `maxmemory`.",
+    check,
+    example: Some([
+        "redis.conf: maxmemory 1gb\ncontainer: {resources: {requests: {memory: 128Mi}}}",
+        "redis.conf: maxmemory 1gb\ncontainer: {resources: {requests: {memory: 1536Mi}}}",
+    ]),
+    ..Rule::UNKNOWN
+};
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (request, maxmemory) = (Quantity::of(facts.value("resources/requests/memory")?).ok()?.units(), facts.redis.maxmemory()??);
+    let why =
+        format!("a node under memory pressure would evict Redis first: it requests {} and maxmemory is {}", size(request), size(maxmemory));
+    (request < maxmemory).then(|| facts.warn_at("resources/requests/memory", why))
+}

@@ -1,0 +1,38 @@
+//! A setting has a typing error.
+
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, explanation::Explanation},
+    verdict::finding::Finding,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "misspelt-setting",
+    explanation: "Redis exits at a setting that it does not know.",
+    fix: "Correct the name.",
+    check,
+    example: Some(["redis.conf: apendfsync always", "redis.conf: appendfsync always"]),
+    repair: Some(repair),
+    ..Rule::UNKNOWN
+};
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (name, meant) = misspelt(facts)?;
+    Some(facts.warn_of(name, format!("Redis may refuse to start: there is no setting {name}; did you mean {meant}?")))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (name, meant) = misspelt(facts)?;
+    Some(vec![Edit::replace(&Facts::setting(&facts.redis.server, name)?, "", name, meant)])
+}
+
+/// Common settings that no other setting is within two letters of.
+const NAMES: &str = "appendonly appendfsync appendfilename dbfilename maxmemory maxmemory-policy maxclients requirepass masterauth replicaof \
+    protected-mode min-replicas-to-write min-replicas-max-lag replica-priority replica-announce-ip cluster-enabled cluster-node-timeout \
+    cluster-config-file tcp-keepalive databases loglevel daemonize";
+
+/// A name in the configuration, and the one that was meant.
+fn misspelt<'a>(facts: &Facts<'a>) -> Option<(&'a str, &'static str)> {
+    let nearest = |name: &str| NAMES.split(' ').find(|known| (1..=2).contains(&strsim::damerau_levenshtein(name, known)));
+    facts.redis.server.config.names().find_map(|name| Some((name, nearest(name)?)))
+}

@@ -1,0 +1,20 @@
+//! No PodDisruptionBudget protects a replicated Redis.
+
+use crate::rules::{Facts, Rule, explanation::Explanation};
+
+pub(super) const RULE: Rule = Rule {
+    id: "no-disruption-budget",
+    explanation: "A cluster upgrade drains several nodes at a time. Without a budget it may evict the master with its replicas.",
+    fix: "Add a PodDisruptionBudget with `maxUnavailable: 1`.",
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {maxUnavailable: 1}",
+    ]),
+    ..Rule::UNKNOWN
+};
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    (facts.is_replicated() && facts.redis.budgets.is_empty())
+        .then(|| facts.warn("a drain may evict all pods at once: no PodDisruptionBudget selects them"))
+}

@@ -1,0 +1,31 @@
+//! The password is not in a Secret.
+
+use crate::rules::{Facts, Rule, explanation::Explanation};
+
+pub(super) const RULE: Rule = Rule {
+    id: "password-outside-secret",
+    explanation: "Everyone who may read workloads and ConfigMaps, or the repository, can read the password.",
+    fix: "Move the password to a Secret and pass it as a variable or a file.",
+    check,
+    example: Some([
+        "redis.conf: requirepass example",
+        "container: {args: [--requirepass, $(PASSWORD)], env: [{name: PASSWORD, valueFrom: {secretKeyRef: {name: redis, key: password}}}]}",
+    ]),
+    ..Rule::UNKNOWN
+};
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let password = facts.redis.password.as_ref().filter(|password| password.value.is_some() && !facts.is_compose(&facts.redis.server))?;
+    let is_in_secret = password.source.as_ref().is_some_and(|(key, _)| key.kind == "Secret")
+        || facts.set.of_kind("Secret").any(|secret| {
+            secret.json["data"]
+                .as_object()
+                .into_iter()
+                .chain(secret.json["stringData"].as_object())
+                .flatten()
+                .any(|(key, _)| key.ends_with(".conf"))
+        });
+    (!is_in_secret).then(|| {
+        facts.warn("the password is in the workload or a ConfigMap, which more users can read than a Secret").at(password.place.clone())
+    })
+}

@@ -1,0 +1,51 @@
+//! A Sentinel is given a host name and takes only addresses.
+
+use crate::{
+    manifest::{
+        Edit, Place,
+        roles::{Monitor, Server},
+    },
+    rules::{Facts, Rule, explanation::Explanation},
+    verdict::finding::Finding,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sentinel-cannot-resolve",
+    explanation: "Since Redis 6.2, a Sentinel exits if it is to monitor a host name and `resolve-hostnames` is off.",
+    fix: "Add `sentinel resolve-hostnames yes`.",
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m redis-0.redis 6379 2",
+        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis 6379 2",
+    ]),
+    repair: Some(repair),
+    ..Rule::UNKNOWN
+};
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (server, monitor) = unresolved(facts)?;
+    let why = format!("Sentinel would not start: it monitors the name {} without `sentinel resolve-hostnames yes`", monitor.host);
+    Some(Explanation::new(server, why).at(monitor.place.clone()))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (server, monitor) = unresolved(facts)?;
+    let is_a_line = |(line, place): &(String, Place)| line.starts_with("sentinel monitor") && place.line == monitor.place.line;
+    Some(vec![if facts.lines(server).iter().any(is_a_line) {
+        Edit::Insert { place: monitor.place.clone(), lines: vec!["sentinel resolve-hostnames yes".into()] }
+    } else {
+        facts.add_arguments(server, &["--sentinel", "resolve-hostnames", "yes"])?
+    }])
+}
+
+fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
+    let is_name = |host: &str| {
+        host.starts_with(char::is_alphabetic)
+            && host.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter))
+    };
+    let resolves = |server| {
+        Facts::sentinel_setting(server, "resolve-hostnames").is_some() || facts.mention(server, &["resolve-hostnames", "sed "]).is_some()
+    };
+    let mut sentinels = facts.sentinels().into_iter().filter(|sentinel| !resolves(&sentinel.server));
+    sentinels.find_map(|sentinel| Some((&sentinel.server, sentinel.monitors.iter().find(|monitor| is_name(&monitor.host))?)))
+}

@@ -1,0 +1,23 @@
+//! There are fewer than three Sentinels.
+
+use crate::rules::{Facts, Rule, explanation::Explanation};
+
+pub(super) const RULE: Rule = Rule {
+    id: "too-few-sentinels",
+    explanation: "A failover needs a majority of all Sentinels. With one or two, the majority is all of them.",
+    fix: "Run three Sentinels on different nodes.",
+    check,
+    example: Some([
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {replicas: 2}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+    ]),
+    ..Rule::UNKNOWN
+};
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let sentinels = facts.sentinels();
+    let all = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>().filter(|all| *all < 3)?;
+    let server = &sentinels.first()?.server;
+    let why = format!("the loss of one Sentinel would prevent a failover: the number of Sentinels is {all}");
+    Some(Explanation::new(server, why).at(facts.workload_field(server, "/spec/replicas")))
+}

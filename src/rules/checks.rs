@@ -1,0 +1,119 @@
+//! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
+
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    manifest::{ManifestSet, Object, Roles, roles::Sentinel},
+    rules::{Facts, Rule, add, explanation::Explanation},
+    survival::Severity,
+    verdict::finding::Finding,
+};
+use serde_json::Value;
+
+/// The predictions for each Redis of a set, errors first.
+pub(crate) fn check(set: &ManifestSet, roles: &Roles) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for redis in roles.redis.iter().filter(|redis| redis.server.replicas != Some(0)) {
+        let (facts, mut findings) = (Facts { set, roles, redis }, Vec::new());
+        for rule in Rule::all() {
+            for explanation in (rule.predict)(&facts).into_iter().chain((rule.check)(&facts)) {
+                let severity = if explanation.certain { Severity::Error } else { Severity::Warning };
+                add(&mut findings, Finding { severity, ..explanation.predicted().into_finding(rule, "") });
+            }
+        }
+        all.extend(findings);
+    }
+    // Several Redis may share their Sentinels.
+    let mut seen = std::collections::BTreeSet::new();
+    all.retain(|finding| seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone())));
+    all.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    all
+}
+
+impl<'a> Facts<'a> {
+    /// Blames the Redis under test.
+    pub(super) fn warn(&self, why: impl Into<String>) -> Explanation {
+        Explanation::new(&self.redis.server, why)
+    }
+
+    /// Its workload.
+    pub(super) fn object(&self) -> Option<&'a Object> {
+        self.set.get(&self.redis.server.id.workload)
+    }
+
+    /// A field of its container, or else of its pod.
+    pub(super) fn value(&self, field: &str) -> Option<&'a Value> {
+        let (server, object) = (&self.redis.server, self.object()?);
+        object
+            .at(&format!("{}/{field}", server.id.pointer))
+            .or_else(|| object.at(&format!("{}/{field}", self.workload(server)?.pod_spec())))
+    }
+
+    /// Blames the line of such a field.
+    pub(super) fn warn_at(&self, field: &str, why: impl Into<String>) -> Explanation {
+        self.warn(why).at(self.field(&self.redis.server, field))
+    }
+
+    /// Blames the line of a setting.
+    pub(super) fn warn_of(&self, setting: &str, why: impl Into<String>) -> Explanation {
+        self.warn(why).at(Self::setting(&self.redis.server, setting))
+    }
+
+    /// A setting's value, or `default`; `None` if only the running container knows.
+    pub(super) fn known(&self, name: &str, default: &'a str) -> Option<&'a str> {
+        let config = &self.redis.server.config;
+        let value = config.value(name).or(self.redis.hidden_start.is_none().then_some(default));
+        value.filter(|_| config.unknown(name).is_none())
+    }
+
+    /// Whether the append-only file and snapshots are on; `None` if only the running container knows.
+    pub(super) fn persistence(&self) -> Option<(bool, bool)> {
+        let append_only = self.known("appendonly", "no")?.eq_ignore_ascii_case("yes");
+        let saves = !self.redis.server.config.saves().is_empty();
+        (append_only || self.redis.server.config.unknown("save").is_none()).then_some((append_only, saves))
+    }
+
+    /// Whether it writes files to a volume that outlives the pod.
+    pub(super) fn is_persistent(&self) -> bool {
+        self.redis.data.volume.outlives_the_pod() && self.persistence().is_some_and(|(append_only, saves)| append_only || saves)
+    }
+
+    pub(super) fn pods(&self) -> u64 {
+        self.redis.server.replicas.unwrap_or(1)
+    }
+
+    /// Whether its workload has several pods in Kubernetes that hold copies of each other.
+    pub(super) fn is_replicated(&self) -> bool {
+        let has_copies = self.redis.replicates || !self.sentinels().is_empty() || self.known("cluster-enabled", "no") == Some("yes");
+        self.pods() > 1 && has_copies && !self.is_compose(&self.redis.server)
+    }
+
+    /// The Sentinels of its workload, or else those that have a workload of their own in its namespace.
+    pub(super) fn sentinels(&self) -> Vec<&'a Sentinel> {
+        let own = &self.redis.server.id.workload;
+        let is_near = |sentinel: &&Sentinel| {
+            let theirs = &sentinel.server.id.workload;
+            let is_alone = || self.roles.redis.iter().all(|redis| redis.server.id.workload != *theirs);
+            let is_own_name =
+                |name: &str| name == format!("{}-0", own.name) || self.redis.server.services.iter().any(|service| service.key.name == name);
+            let is_monitored = || sentinel.monitors.iter().filter_map(|monitor| monitor.host.split('.').next()).any(is_own_name);
+            theirs == own
+                || theirs.namespace == own.namespace
+                    && (self.redis.replicates || self.roles.redis.len() == 1 || is_monitored())
+                    && is_alone()
+        };
+        self.roles.sentinels.iter().filter(is_near).filter(|sentinel| sentinel.server.replicas != Some(0)).collect()
+    }
+
+    /// Whether a probe, such as `livenessProbe`, passes only on `PONG`; `None` if there is none or a script decides.
+    pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
+        let probe = self.value(probe)?;
+        let words: Vec<&str> = probe["exec"]["command"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let command = words.join(" ");
+        if !command.contains("-cli") || !command.to_lowercase().contains("ping") || command.contains("LOADING") {
+            return probe.get("tcpSocket").map(|_| false);
+        }
+        Some(command.contains("PONG") || command.contains(" -e "))
+    }
+}

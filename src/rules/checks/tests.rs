@@ -1,0 +1,63 @@
+//! Each rule of `check` fires on its example and not on its near miss.
+
+use crate::{
+    manifest::{ManifestSet, Roles, embedded},
+    rules::{Rule, check},
+};
+use serde_json::{Value, json};
+
+/// A healthy Redis with the changes of an example. `sentinel.conf` makes it three pods with Sentinels.
+fn set(example: &str) -> ManifestSet {
+    let example = embedded(example).unwrap_or_else(|| panic!("no YAML: {example}"));
+    let with = |mut base: Value, part: &str| {
+        let fields = base.as_object_mut().expect("a map");
+        fields.extend(example[part].as_object().cloned().unwrap_or_default());
+        fields.retain(|_, value| !value.is_null());
+        base
+    };
+    let text = |file: &str| example[file].as_str().unwrap_or_default();
+    let mounts = json!([{"name": "conf", "mountPath": "/conf"}, {"name": "data", "mountPath": "/data"}]);
+    let redis = json!({"name": "redis", "image": "redis:7", "args": ["/conf/redis.conf"], "volumeMounts": mounts});
+    let script = "cp /conf/sentinel.conf /tmp/sentinel.conf && exec redis-sentinel /tmp/sentinel.conf";
+    let sentinel = json!({"name": "sentinel", "image": "redis:7", "command": ["sh", "-c", script], "volumeMounts": mounts});
+    let has_sentinels = example.get("sentinel.conf").is_some();
+    let containers = [Some(with(redis, "container")), has_sentinels.then(|| with(sentinel, "sentinel")), example.get("sidecar").cloned()];
+    let mut volumes = vec![json!({"name": "conf", "configMap": {"name": "conf"}})];
+    volumes.push(with(json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}}), "volume"));
+    let pod = with(json!({"containers": Vec::from_iter(containers.into_iter().flatten()), "volumes": volumes}), "pod");
+    let template = json!({"metadata": {"labels": {"app": "redis"}}, "spec": pod});
+    let spec = json!({"replicas": if has_sentinels { 3 } else { 1 }, "selector": {"matchLabels": {"app": "redis"}}, "template": template});
+    let kind = example["kind"].as_str().unwrap_or("StatefulSet");
+    let object = |version: &str, kind: &str, name: &str, spec: Value| json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec});
+    let files = json!({"redis.conf": format!("appendonly yes\n{}\n", text("redis.conf")), "sentinel.conf": text("sentinel.conf")});
+    let mut objects = vec![
+        if kind == "Pod" { object("v1", kind, "redis", pod) } else { object("apps/v1", kind, "redis", with(spec, "spec")) },
+        object("v1", "Service", "redis", with(json!({"selector": {"app": "redis"}, "ports": [{"port": 6379}]}), "service")),
+        object(
+            "v1",
+            "PersistentVolumeClaim",
+            "data",
+            with(json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}), "claim"),
+        ),
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "conf"}, "data": files}),
+    ];
+    for (part, version, kind) in [("budget", "policy/v1", "PodDisruptionBudget"), ("policy", "networking.k8s.io/v1", "NetworkPolicy")] {
+        let selector = if part == "budget" { "selector" } else { "podSelector" };
+        objects.extend(
+            example.get(part).map(|_| object(version, kind, part, with(json!({selector: {"matchLabels": {"app": "redis"}}}), part))),
+        );
+    }
+    ManifestSet::parse(&objects.iter().map(|object| format!("---\n{object}\n")).collect::<String>(), "example.yaml").expect("a set")
+}
+
+#[test]
+fn each_example_fires_and_its_near_miss_does_not() {
+    let rules: Vec<_> = Rule::all().filter_map(|rule| Some((rule.id, rule.example?))).collect();
+    let fires = |id, example| {
+        let set = set(example);
+        check(&set, &Roles::of(&set)).iter().any(|finding| finding.id == id)
+    };
+    let results = rules.iter().map(|(id, examples)| (*id, examples.map(|example| fires(*id, example))));
+    assert_eq!(results.filter(|(_, fired)| *fired != [true, false]).collect::<Vec<_>>(), []);
+    assert!(rules.len() >= 40, "{}", rules.len());
+}

@@ -1,0 +1,116 @@
+//! Turns a finding into edits, and has the edits that several rules share.
+
+use crate::{
+    manifest::{Edit, ManifestSet, Place, Roles, roles::Server},
+    rules::{Facts, Rule},
+    verdict::finding::Finding,
+};
+use serde_json::Value;
+
+/// The edits that may remove a finding; `None` if its rule knows none for these manifests.
+pub(crate) fn repair(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
+    if let Some(place) = finding.values_key.as_ref().and(finding.place.as_ref()) {
+        // The chart's templates are not the user's. Of the values that decide a finding, only a switch has an evident alternative.
+        let switch = |from: &str, to| Edit::replace(place, ":", from, to);
+        let line = std::fs::read_to_string(&*place.file).ok()?.lines().nth(usize::try_from(place.line).ok()?.checked_sub(1)?)?.to_owned();
+        return [("false", "true"), ("true", "false")]
+            .into_iter()
+            .find(|(from, _)| line.contains(&format!(": {from}")))
+            .map(|(from, to)| vec![switch(from, to)]);
+    }
+    let roles = Roles::of(set);
+    let namespace = |server: &Server| format!(" {}/", server.id.workload.namespace);
+    let is_subject = |server: &Server| server.id.workload.to_string() == finding.subject;
+    let repair = Rule::all().find(|rule| rule.id == finding.id)?.repair?;
+    // A finding about Sentinels or a Service may belong to any Redis of its namespace.
+    let is_of_a_redis = roles.redis.iter().any(|redis| is_subject(&redis.server));
+    let is_meant = |server: &Server| if is_of_a_redis { is_subject(server) } else { finding.subject.contains(&namespace(server)) };
+    let mut meant = roles.redis.iter().filter(|redis| is_meant(&redis.server) || !finding.subject.contains('/'));
+    meant.find_map(|redis| repair(&Facts { set, roles: &roles, redis }, finding).filter(|edits| !edits.is_empty()))
+}
+
+impl Facts<'_> {
+    /// Sets a field of the Redis container.
+    pub(super) fn set_in_container(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
+        Some(Edit::set(self.object()?, &format!("{}/{field}", self.redis.server.id.pointer), value))
+    }
+
+    /// Sets a field of its pod.
+    pub(super) fn set_in_pod(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
+        Some(Edit::set(self.object()?, &format!("{}/{field}", self.workload(&self.redis.server)?.pod_spec()), value))
+    }
+
+    /// The last line of a command or script that starts this server.
+    pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
+        let is_sentinel = self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id);
+        let starts = |line: &str| {
+            let has = |endings: &[&str]| line.split_whitespace().any(|word| endings.iter().any(|end| word.ends_with(end)));
+            let as_sentinel = has(&["redis-sentinel", "valkey-sentinel", "--sentinel"]);
+            line.contains(' ') && if is_sentinel { as_sentinel } else { has(&["redis-server", "valkey-server"]) && !as_sentinel }
+        };
+        let mut lines = self.lines(server);
+        lines.retain(|(line, _)| starts(line));
+        // The words of a list are also there joined, after the words themselves.
+        lines.into_iter().rev().max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
+    }
+
+    /// Whether a shell runs the line that starts this server, so that more lines can go above it.
+    pub(super) fn script_line(&self, server: &Server) -> Option<(String, Place)> {
+        self.start_line(server).filter(|(_, place)| place.column == 0)
+    }
+
+    /// Puts a shell script before the server's command, which the script gets as `"$@"`.
+    pub(super) fn wrap(&self, server: &Server, script: &str) -> Option<Edit> {
+        let container = self.container(server)?;
+        let field = ["command", "args"].into_iter().find(|field| container.json[field].is_array())?;
+        let mut words = vec!["sh", "-c", script, "sh"];
+        // The image's entry point would have added the program.
+        words.extend(
+            container.json[field][0].as_str().filter(|first| first.starts_with('-') || first.ends_with(".conf")).map(|_| "redis-server"),
+        );
+        let place = container.workload.object.place_of(&format!("{}/{field}", container.pointer));
+        Some(Edit::Prepend { place, values: words.into_iter().map(Into::into).collect() })
+    }
+
+    /// The DNS name of a pod of the server's StatefulSet.
+    pub(super) fn pod_name(&self, server: &Server, ordinal: u64) -> Option<String> {
+        let object = self.set.get(&server.id.workload)?;
+        Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
+    }
+
+    /// Appends words to the server's command line.
+    pub(super) fn add_arguments(&self, server: &Server, words: &[&str]) -> Option<Edit> {
+        let container = self.container(server)?;
+        let field = ["args", "command"].into_iter().find(|field| container.json[field].is_array());
+        let values: Vec<Value> = words.iter().map(|word| (*word).into()).collect();
+        let (object, name) = (container.workload.object, if self.is_compose(server) { "command" } else { "args" });
+        let in_list = match field {
+            Some(field) => Edit::Push { place: object.place_of(&format!("{}/{field}", container.pointer)), values },
+            None => Edit::set(object, &format!("{}/{name}", container.pointer), values),
+        };
+        let Some((line, place)) = self.start_line(server) else { return Some(in_list) };
+        let line = line.trim_end_matches(['\\', '&', ';', ' ']);
+        let in_line = Edit::replace(&place, "", line, format!("{line} {}", words.join(" ")));
+        Some(if place.column == 0 { in_line } else { Edit::FirstOf(vec![in_line, in_list]) })
+    }
+
+    /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.
+    pub(super) fn configure(&self, name: &str, value: &str) -> Option<Edit> {
+        let (server, config) = (&self.redis.server, &self.redis.server.config);
+        if let Some(setting) = config.setting(name) {
+            let old = setting.values.first().filter(|old| !setting.open && !old.is_empty())?;
+            // `slave-priority` is read as `replica-priority`.
+            return Some(Edit::replace(&setting.place, name.rsplit("replica").next()?, old, value));
+        }
+        let lines = self.lines(server);
+        let is_in_a_file = |name: &str, place: &Place| {
+            lines.iter().any(|(line, at)| (&at.file, at.line, at.column) == (&place.file, place.line, 0) && line.starts_with(name))
+        };
+        let written =
+            config.names().filter_map(|name| Some((name, &config.setting(name)?.place))).find(|(name, place)| is_in_a_file(name, place));
+        match written {
+            Some((_, place)) => Some(Edit::Insert { place: place.clone(), lines: vec![format!("{name} {value}")] }),
+            None => self.add_arguments(server, &[&format!("--{name}"), value]),
+        }
+    }
+}

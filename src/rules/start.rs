@@ -1,0 +1,78 @@
+//! The manifests cannot be read or applied.
+
+use crate::{
+    manifest::{Edit, ManifestError, Object, Refusal},
+    rules::{Facts, Rule, explanation::Explanation},
+    verdict::finding::Finding,
+};
+use serde_json::Value;
+
+pub(super) const RULE: Rule = Rule {
+    id: "manifests-do-not-start",
+    explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
+    check,
+    example: Some([
+        "container: {ports: [{name: redis-server-port, containerPort: 6379}]}",
+        "container: {ports: [{name: redis-server, containerPort: 6379}]}",
+    ]),
+    repair: Some(repair),
+    ..Rule::UNKNOWN
+};
+
+const LONGEST_PORT_NAME: usize = 15;
+const LONGEST_LABEL: usize = 63;
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let refusal = facts.object()?.refusals().into_iter().next()?;
+    Some(facts.warn(format!("the API server refuses it: {}", refusal.reason)).at(refusal.place).certain_if(true))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let needed = facts.set.relevant(facts.roles).set;
+    let mut edits = Vec::new();
+    for object in &needed.objects {
+        for refusal in object.refusals() {
+            let Some(value) = accepted(object, &refusal) else { continue };
+            // Selectors, Services and probes refer to labels and ports by their text.
+            let is_name = value.is_string() && (refusal.pointer.contains("/ports/") || refusal.pointer.contains("abels/"));
+            for other in needed.objects.iter().filter(|_| is_name) {
+                let refers = |at: &&String| ["/targetPort", "/port"].iter().any(|end| at.ends_with(end)) || at.contains("/selector/");
+                let same = other.places.keys().filter(refers).filter(|at| other.at(at) == object.at(&refusal.pointer));
+                edits.extend(same.map(|at| Edit::set(other, at, value.clone())));
+            }
+            edits.push(Edit::set(object, &refusal.pointer, value));
+        }
+    }
+    Some(edits)
+}
+
+/// The nearest value that the API server takes.
+fn accepted(object: &Object, refusal: &Refusal) -> Option<Value> {
+    let (at, value) = (&refusal.pointer, object.at(&refusal.pointer)?);
+    let Some(text) = value.as_str() else {
+        return (at.ends_with("/value") || at.contains("abels/") || at.contains("/args/")).then(|| value.to_string().into());
+    };
+    let tidy = |allowed: &str, longest| {
+        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !allowed.contains(letter)).filter(|word| !word.is_empty());
+        let joined: String = words.collect::<Vec<_>>().join("-").chars().take(longest).collect();
+        joined.trim_matches(|letter: char| !letter.is_ascii_alphanumeric()).to_owned()
+    };
+    if let Some((_, supported)) = refusal.reason.split_once("supported values: ") {
+        return supported.split('"').skip(1).step_by(2).min_by_key(|name| strsim::levenshtein(name, text)).map(Into::into);
+    }
+    if at.contains("abels/") || at.contains("/selector/") {
+        return Some(tidy("._", LONGEST_LABEL).into());
+    }
+    let is_port_name = at.contains("/ports/") && (at.ends_with("/name") || at.ends_with("/targetPort"));
+    text.parse::<i64>().ok().map(Into::into).or_else(|| is_port_name.then(|| tidy("", LONGEST_PORT_NAME).to_lowercase().into()))
+}
+
+/// The edit for YAML that is indented by a tab: the line gets the indentation of the key above it.
+pub(crate) fn repair_yaml(error: &ManifestError) -> Option<Vec<Edit>> {
+    let ManifestError::NotYaml { place, words } = error else { return None };
+    let text = std::fs::read_to_string(&*place.file).ok().filter(|_| words.contains("indented by a tab"))?;
+    let mut lines = text.lines().take(usize::try_from(place.line).ok()?).collect::<Vec<_>>().into_iter().rev();
+    let (line, above) = (lines.next()?, lines.find(|line| !line.trim().is_empty())?);
+    let width = above.len() - above.trim_start_matches([' ', '-']).len() + if above.trim_end().ends_with(':') { 2 } else { 0 };
+    Some(vec![Edit::replace(place, "", &line[..line.len() - line.trim_start().len()], " ".repeat(width))])
+}

@@ -1,0 +1,134 @@
+//! `fix`, `check` and `explain` as a user runs them.
+
+use rstest::rstest;
+use serde_json::{Value, json};
+use std::{fs, path::Path, process::Command};
+use tempfile::TempDir;
+
+const REDIS: &str = "# The queue.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: redis}
+spec:
+  strategy: {type: Recreate}
+  selector: {matchLabels: {app: redis}}
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7 # pinned
+        args: [--appendonly, 'yes', --requirepass, not-to-be-shown]
+        volumeMounts: [{name: data, mountPath: /data}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+";
+
+fn folder(manifests: &str) -> TempDir {
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
+    folder
+}
+
+/// The exit code, and all that it printed.
+fn run(folder: &Path, arguments: &str) -> (i32, String, String) {
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_redis-conformance")).args(arguments.split(' ')).current_dir(folder).output().expect("the program");
+    let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    assert!(!stdout.contains("not-to-be-shown") && !stderr.contains("not-to-be-shown"), "{stdout}{stderr}");
+    (output.status.code().expect("an exit code"), stdout, stderr)
+}
+
+fn report(folder: &Path, arguments: &str) -> (i32, Value) {
+    let (exit, stdout, stderr) = run(folder, &format!("{arguments} --format json"));
+    (exit, serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stderr}")))
+}
+
+fn read(folder: &TempDir) -> String {
+    fs::read_to_string(folder.path().join("redis.yaml")).expect("readable")
+}
+
+#[test]
+fn faults_behind_one_another_are_fixed_and_nothing_else_changes() {
+    let healthy = REDIS.replace('\n', "\r\n");
+    let faults = [("        image", "\timage"), ("Recreate", "Recreated"), ("--appendonly", "--apendonly"), ("/data}", "/var/lib/redis}")];
+    let folder = folder(&faults.iter().fold(healthy.clone(), |text, (from, to)| text.replace(from, to)));
+    let fix = "fix redis.yaml --event pod-deleted --write --unsafe";
+    let (exit, fixed) = report(folder.path(), fix);
+    let ids: Vec<&Value> = fixed["fixes"].as_array().expect("fixes").iter().map(|fix| &fix["finding"]["id"]).collect();
+    let expected = ["manifests-do-not-start", "manifests-do-not-start", "container-does-not-start", "data-on-no-volume"];
+    assert_eq!(json!([exit, ids]), json!([0, expected]), "{fixed:#}");
+    assert_eq!(read(&folder), healthy);
+    let (exit, again) = report(folder.path(), fix);
+    assert_eq!(json!([exit, again["fixes"], again["written"]]), json!([0, [], []]));
+}
+
+#[test]
+fn a_fix_that_endangers_existing_data_is_shown_but_not_written() {
+    let snapshots = REDIS.replace("'yes'", "'no'");
+    let (folder, fix) = (folder(&snapshots), "fix redis.yaml --event container-killed --require container-killed");
+    let (exit, text, _) = run(folder.path(), fix);
+    assert!(
+        exit == 0 && ["UNSAFE", "CONFIG SET appendonly yes", "+        args: [--appendonly, 'yes'"].iter().all(|part| text.contains(part)),
+        "{text}"
+    );
+    let (exit, fixed) = report(folder.path(), &format!("{fix} --write"));
+    assert_eq!(
+        json!([exit, fixed["fixes"][0]["applied"], fixed["fixes"][0]["finding"]["fix"]["safe_for_existing_data"]]),
+        json!([1, false, false])
+    );
+    assert_eq!(read(&folder), snapshots);
+}
+
+#[test]
+fn a_safe_fix_is_written_to_a_compose_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (file, compose) = (folder.path().join("compose.yaml"), include_str!("../fixtures/survival/power-cut/compose.yaml"));
+    fs::write(&file, compose).expect("written");
+    let (exit, fixed) = report(folder.path(), "fix . --event power-cut --require power-cut --write");
+    assert_eq!(json!([exit, fixed["fixes"][0]["migration"], fixed["written"]]), json!([0, [], ["compose.yaml"]]), "{fixed:#}");
+    assert_eq!(fs::read_to_string(file).expect("readable"), compose.replace("--appendonly yes", "--appendonly yes --appendfsync always"));
+}
+
+#[test]
+fn a_change_that_does_not_help_is_dropped() {
+    // The fix removes the first of two commands that delete the data.
+    let init = "initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -rf /data/appendonlydir; find /data -type f -delete'], \
+        volumeMounts: [{name: data, mountPath: /data}]}]\n      containers:";
+    let manifests = REDIS.replace("containers:", init);
+    let folder = folder(&manifests);
+    let (exit, _, stderr) = run(folder.path(), "fix redis.yaml --event pod-deleted --write --unsafe");
+    assert!(exit == 1 && stderr.contains("is dropped: the finding is still there"), "{stderr}");
+    assert_eq!(read(&folder), manifests);
+}
+
+#[rstest]
+#[case::warning("'yes'", "'no'", "", 0, "warning")]
+#[case::strict("'yes'", "'no'", " --strict", 1, "warning")]
+#[case::error("/data}", "/var/lib/redis}", "", 1, "error")]
+#[case::no_yaml("        image", "\timage", "", 1, "error")]
+fn check_fails_for_an_error(#[case] from: &str, #[case] to: &str, #[case] flags: &str, #[case] code: i32, #[case] severity: &str) {
+    let (exit, checked) = report(folder(&REDIS.replace(from, to)).path(), &format!("check redis.yaml{flags}"));
+    assert_eq!(json!([exit, checked["findings"][0]["severity"], checked["findings"][0]["basis"]]), json!([code, severity, "predicted"]));
+}
+
+#[test]
+fn a_waiver_passes_and_every_format_has_its_reason() {
+    let folder = folder(&REDIS.replace("/data}", "/var/lib/redis}"));
+    fs::write(folder.path().join("redis-conformance.yaml"), "accept: [{finding: data-on-no-volume, reason: only a cache}]")
+        .expect("written");
+    for format in ["text", "json", "junit", "github", "gitlab", "sarif"] {
+        let (exit, report, _) = run(folder.path(), &format!("check redis.yaml --format {format}"));
+        assert!(exit == 0 && report.contains("data-on-no-volume") && report.contains("only a cache"), "{report}");
+    }
+}
+
+#[rstest]
+#[case("check missing", 2, "does not exist")]
+#[case("fix mcp", 2, "--manifests DIR")]
+#[case("fix redis.yaml --unsafe", 2, "--write")]
+#[case("explain snapshot-onyl", 2, "did you mean snapshot-only?")]
+#[case("explain snapshot-only", 0, "**Fix:**")]
+fn a_command_line_gets_a_clear_answer(#[case] arguments: &str, #[case] code: i32, #[case] says: &str) {
+    let (exit, stdout, stderr) = run(folder(REDIS).path(), arguments);
+    assert!(exit == code && (stdout + &stderr).contains(says), "{exit}: {stderr}");
+}
