@@ -181,7 +181,11 @@ impl Stage {
         let target: Arc<dyn Target> = Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
         if self.case.injected().any(|event| event == crate::survival::Event::DiskFull) {
-            target.make_volumes_resizable().await?;
+            match target.make_volumes_resizable().await {
+                // The event reports that, once it knows its Redis.
+                Ok(()) | Err(crate::target::TargetError::Unsupported(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(target)
     }

@@ -6,7 +6,7 @@ use crate::{
     verdict::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
-        finding::{Finding, Severity},
+        finding::{Basis, Finding, Severity},
         step_and_message,
         survival::Event,
     },
@@ -14,7 +14,7 @@ use crate::{
 use anyhow::Context as _;
 use serde::Deserialize;
 use serde_json::Value;
-use std::{env, path::Path, process::Stdio};
+use std::{collections::BTreeSet, env, path::Path, process::Stdio};
 use tokio::process::Command;
 
 /// The result of one `verify`.
@@ -100,20 +100,16 @@ impl Trial {
             return Vec::new();
         }
         let findings = self.verdict.findings();
-        let of_rollout = findings.iter().map(|reported| &reported.finding).filter(|finding| finding.events.contains(&Event::Upgrade));
+        let is_of_rollout = |finding: &&Finding| finding.basis == Basis::Observed && finding.events.contains(&Event::Upgrade);
+        let of_rollout = findings.iter().map(|reported| &reported.finding).filter(is_of_rollout);
         let mut steps: Vec<String> =
             of_rollout.flat_map(|finding| [Some(finding.text.clone()), finding.fix.clone().map(|fix| fix.text)]).flatten().collect();
         if steps.is_empty() {
             steps.push(format!("The rollout did not show that the data is kept: {}.", self.ending.reason));
         }
-        steps.extend(
-            fixed
-                .fix
-                .iter()
-                .filter(|fix| !fix.safe_for_existing_data && !steps.contains(&fix.text))
-                .map(|fix| fix.text.clone())
-                .collect::<Vec<_>>(),
-        );
+        steps.extend(fixed.fix.iter().filter(|fix| !fix.safe_for_existing_data).map(|fix| fix.text.clone()));
+        let mut seen = BTreeSet::new();
+        steps.retain(|step| seen.insert(step.clone()));
         steps.push("Back the data up before the rollout.".into());
         steps
     }

@@ -50,6 +50,11 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     // The password as it is written, which may be a variable.
     let lines = facts.lines(server);
-    let written = lines.iter().find_map(|(line, _)| line.split_once("requirepass ")?.1.split_whitespace().next())?;
-    Some(vec![facts.configure("masterauth", written)?])
+    let (line, place) = lines.iter().find(|(line, _)| line.contains("requirepass "))?;
+    let written = line.split_once("requirepass ")?.1.split_whitespace().next()?;
+    Some(vec![if line.starts_with("requirepass ") {
+        Edit::Insert { place: place.clone(), lines: vec![format!("masterauth {written}")] }
+    } else {
+        facts.add_arguments(server, &["--masterauth", written])?
+    }])
 }
