@@ -49,6 +49,7 @@ fn a_healthy_redis_keeps_every_write_and_each_fault_is_proven() {
 
 #[rstest]
 #[case::never_synced(&[("\"always\"", "\"no\"")], "--event power-cut --require power-cut", 1, "warning observed appendfsync-no")]
+#[case::synced_each_second(&[("\"always\"", "everysec")], "--event power-cut --require power-cut", 1, "warning observed appendfsync-everysec")]
 #[case::no_headroom(&[("256Mi", "48Mi")], "--event memory-full", 1, "error observed out-of-memory")]
 #[case::evicts(&[("- \"64mb\"", "- 8mb\n            - --maxmemory-policy allkeys-lfu")], "--event memory-full", 0, "warning observed eviction-drops-data")]
 #[case::no_room_for_the_rewrite(&[("64mb", "16mb"), ("10Gi", "16Mi")], "--event disk-full", 1, "error observed claim-too-small")]

@@ -19,6 +19,10 @@ pub struct Disk {
     pub slowest_sync: Duration,
     /// Once all processes have ended: the bytes that were dropped, or why the watch failed.
     pub dropped: Option<Result<u64, String>>,
+    /// Once this is notified, no further sync runs: its thread waits until it is killed.
+    pub(crate) hold: std::sync::Arc<tokio::sync::Notify>,
+    /// Whether a thread waits in this way.
+    pub(crate) is_held: bool,
 }
 
 /// A volume that is a file system of its own.

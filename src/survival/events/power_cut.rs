@@ -6,7 +6,7 @@ use crate::{
     target::{Capability, Disk},
     wait::Poll,
 };
-use futures::future::try_join_all;
+use futures::future::{select_all, try_join_all};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::sync::watch::Receiver;
 
@@ -23,30 +23,29 @@ pub(super) const SPEC: Spec = Spec {
 
 /// Longer than `appendfsync everysec` may be behind.
 const WRITING_MS: u64 = 3000;
-/// The cut comes this long after a sync, if syncs are that rare.
-const LATE: Duration = Duration::from_millis(600);
+/// Longer than the time between two syncs of `appendfsync everysec`.
+const NEXT_SYNC: Duration = Duration::from_millis(1500);
 
 async fn inject(run: &Run) -> Result {
     let (target, members) = (run.target(), run.view().members);
     target.capability(Capability::PowerLoss).await?;
-    let mut disks: Vec<Receiver<Disk>> = Vec::new();
+    let (mut disks, mut of_masters) = (Vec::new(), Vec::new());
     for member in members.iter().filter(|member| member.redis().is_some()) {
         if let Some(directory) = run.directory_on_volume(member).await? {
-            disks.push(target.watch_disk(&run.deployment.container(member), &directory).await?);
+            let disk = target.watch_disk(&run.deployment.container(member), &directory).await?;
+            if member.redis().is_some_and(|redis| redis.follows.is_none()) {
+                of_masters.push(disk.clone());
+            }
+            disks.push(disk);
         }
     }
     let until = run.deployment.now_ms() + WRITING_MS;
     run.watch(async |view| Ok(if view.at_ms < until { run.awaiting("clients to write", until) } else { Poll::Ready(()) })).await?;
-    let is_late = |disk: &Receiver<Disk>| disk.borrow().last_sync.is_none_or(|synced| synced.elapsed() >= LATE);
-    let until = until + 1500;
-    run.watch(async |view| {
-        Ok(if view.at_ms < until && !disks.iter().all(is_late) {
-            run.awaiting("a moment between two syncs", until)
-        } else {
-            Poll::Ready(())
-        })
-    })
-    .await?;
+    // Stopping a node takes time, in which a sync would save everything.
+    for disk in &disks {
+        disk.borrow().hold.notify_one();
+    }
+    run.during(next_sync(of_masters)).await?;
     let has_restarted = |old: &&Member| run.view().members.iter().any(|now| run.is_restart_of(now, old));
     if let Some(member) = members.iter().find(has_restarted) {
         return Err(Error::Undecided(format!("{} restarted before the power cut, so its syncs are not known", member.pod)));
@@ -65,5 +64,16 @@ async fn inject(run: &Run) -> Result {
     }
     run.measure(|capacity| (capacity.dropped_bytes, capacity.slowest_sync_ms) = (Some(dropped), slowest.as_millis().try_into().ok()));
     try_join_all(nodes.iter().map(|node| target.start_node(node))).await?;
+    Ok(())
+}
+
+/// Returns when one of the disks begins its next sync: the moment with the most unsynced writes.
+async fn next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
+    disks.retain(|disk| disk.borrow().last_sync.is_some());
+    if !disks.is_empty() {
+        let held = disks.iter_mut().map(|disk| Box::pin(async move { disk.wait_for(|disk| disk.is_held).await.is_ok() }));
+        // If no sync follows, this moment is as bad as any.
+        crate::wait::at_most(NEXT_SYNC, "the next sync", select_all(held)).await;
+    }
     Ok(())
 }

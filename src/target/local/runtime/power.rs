@@ -11,7 +11,7 @@ use tokio::{
 
 fn tracer() -> Command {
     let mut command = Command::new("/proc/self/exe");
-    command.arg(SYNCS).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+    command.arg(SYNCS).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     command
 }
 
@@ -35,10 +35,12 @@ pub(in crate::target::local) async fn watch(volume: &Path, pids: &[i32]) -> io::
     }
     let (sender, receiver) = watch::channel(Disk::default());
     tokio::spawn(async move {
+        let (mut input, hold) = (child.stdin.take(), sender.borrow().hold.clone());
         let _killed_when_dropped = child;
         while sender.borrow().dropped.is_none() {
             tokio::select! {
                 line = lines.next_line() => sender.send_modify(|disk| record(disk, parse(line))),
+                () = hold.notified() => drop(input.take()),
                 () = sender.closed() => return,
             }
         }
@@ -54,6 +56,7 @@ fn record(disk: &mut Disk, report: Report) {
         Report::Attached => {}
         Report::SyncBegan => disk.syncing_since = Some(Instant::now()),
         Report::SyncEnded => disk.last_sync = Some(Instant::now()),
+        Report::SyncHeld => (disk.syncing_since, disk.is_held) = (Some(Instant::now()), true),
         Report::Dropped(bytes) => disk.dropped = Some(Ok(bytes)),
         Report::Failed(why) => disk.dropped = Some(Err(why)),
     }

@@ -1,7 +1,8 @@
 //! The hidden role `__syncs VOLUME PID…`: traces processes, notes how long each file was at its last sync, and cuts it back to that
 //! length when they have all ended. It is a process of its own, because a tracer waits for any child.
 //!
-//! What the volume holds at the start counts as synced. Renames, deletions and overwrites are never undone.
+//! What the volume holds at the start counts as synced. Renames, deletions and overwrites are never undone. Once standard input is
+//! closed, a thread that begins a sync stays stopped.
 
 use nix::{
     errno::Errno,
@@ -33,6 +34,7 @@ pub(super) enum Report {
     Attached,
     SyncBegan,
     SyncEnded,
+    SyncHeld,
     Dropped(u64),
     Failed(String),
 }
@@ -91,6 +93,7 @@ fn attach(tasks: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
 /// Runs until no thread is left. A sync covers what was written when it began, and counts once it has succeeded.
 fn follow(synced: &mut Lengths) -> io::Result<()> {
     let mut under_way = HashMap::<Pid, Lengths>::new();
+    let input = std::thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink()))?;
     loop {
         let (thread, signal) = match waitpid(None, Some(WaitPidFlag::__WALL)) {
             Ok(WaitStatus::PtraceSyscall(thread)) => {
@@ -99,6 +102,10 @@ fn follow(synced: &mut Lengths) -> io::Result<()> {
                     synced.extend(covered.into_iter().filter(|_| result == 0));
                     report(&Report::SyncEnded)?;
                 } else if let Some(paths) = synced_by(thread, call, descriptor)? {
+                    if input.is_finished() {
+                        report(&Report::SyncHeld)?;
+                        continue;
+                    }
                     under_way.insert(thread, lengths(&paths)?);
                     report(&Report::SyncBegan)?;
                 }
