@@ -164,6 +164,13 @@ fn the_page_on_reports_has_every_field_of_the_json_report() {
         let text = fs::read_to_string(Path::new(ROOT).join(format!("tests/snapshots/{report}.json"))).expect("a snapshot");
         keys(&serde_json::from_str(&text).expect("JSON"), &mut all);
     }
+    // The snapshots have no `survival`, and none is of `gate`.
+    for released in [include_str!("released/report.tsv"), include_str!("released/survival.tsv"), include_str!("released/gate.tsv")] {
+        let paths = released.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_whitespace().next());
+        all.extend(paths.flat_map(|path| path.split('.')).map(ToOwned::to_owned));
+    }
+    // The keys of `results` are events, which another page lists.
+    all.remove("container-killed");
     let missing: Vec<_> = all.iter().filter(|key| !page.contains(&format!("`{key}`"))).collect();
     assert!(missing.is_empty(), "docs/reports.md does not explain {missing:?}");
 }

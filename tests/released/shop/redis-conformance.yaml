@@ -1,4 +1,4 @@
-# Every key that a config file may have, except those of registries.yaml and mcp.yaml.
+# The keys `images` and `systems`. The files beside this one have the others.
 images:
   registry.example/shop/redis:7: redis-server
   registry.example/shop/exporter:1: ./exporter
