@@ -2,6 +2,7 @@
 
 mod charts;
 mod check;
+mod child_report;
 mod clean;
 mod completions;
 mod demo;

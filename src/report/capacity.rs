@@ -6,7 +6,7 @@ use crate::{
 };
 
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
-    let data = size(capacity.predicted_for_bytes.unwrap_or(capacity.data_bytes));
+    let data = size(capacity.full_bytes());
     let own =
         match event {
             Event::MemoryFull => vec![when_full(capacity, "when it is full"), memory(capacity)],
@@ -34,7 +34,7 @@ fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
     let end = capacity
         .exit
         .as_ref()
-        .map(|(reason, code)| if reason == "OOMKilled" { "is OOM-killed".into() } else { format!("exits with {code}") });
+        .map(|(_, code)| if capacity.is_oom_killed() { "is OOM-killed".into() } else { format!("exits with {code}") });
     let first = match capacity.when_full? {
         WhenFull::Evicts => Some("evicts keys".into()),
         WhenFull::Refuses => Some(format!("refuses writes with {code}")),

@@ -11,7 +11,7 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The predictions for each Redis of a set, errors first.
+/// The predictions for each Redis of a set.
 pub(crate) fn check(set: &ManifestSet, roles: &Roles) -> Vec<Finding> {
     let mut all = Vec::new();
     for redis in roles.redis.iter().filter(|redis| redis.server.replicas != Some(0)) {
@@ -27,7 +27,6 @@ pub(crate) fn check(set: &ManifestSet, roles: &Roles) -> Vec<Finding> {
     // Several Redis may share their Sentinels.
     let mut seen = std::collections::BTreeSet::new();
     all.retain(|finding| seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone())));
-    all.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     all
 }
 
@@ -65,6 +64,11 @@ impl<'a> Facts<'a> {
         let config = &self.redis.server.config;
         let value = config.value(name).or(self.redis.hidden_start.is_none().then_some(default));
         value.filter(|_| config.unknown(name).is_none())
+    }
+
+    /// Whether it has a password or ACL users, or may have them.
+    pub(super) fn has_login(&self) -> bool {
+        self.known("requirepass", "") != Some("") || ["user", "aclfile"].iter().any(|name| self.redis.server.config.setting(name).is_some())
     }
 
     /// Whether the append-only file and snapshots are on; `None` if only the running container knows.

@@ -1,7 +1,10 @@
 //! One symptom, with the parts of the observation and of the manifests that it concerns.
 
 use crate::{
-    manifest::{Place, roles::Server},
+    manifest::{
+        Place,
+        roles::{Redis, Server},
+    },
     rules::{Facts, explanation::Explanation},
     survival::{
         Capacity, Event,
@@ -127,6 +130,11 @@ impl<'a> Context<'a> {
         let at_limit = self.observation.faults.last().filter(|_| matches!(self.symptom.kind, SymptomKind::Limit(_)));
         let pod = self.shard().map(|shard| &shard.pod).or_else(|| Some(&self.fault()?.master)).or_else(|| at_limit?.pods.first())?;
         self.observation.before.view.members.iter().find(|member| member.pod == *pod && !member.is_sentinel)
+    }
+
+    /// The Redis that [`Self::server`] is, unless that is a Sentinel.
+    pub(super) fn redis(&self) -> Option<&'a Redis> {
+        self.facts.roles.redis.iter().find(|redis| redis.server.id == self.server().id)
     }
 
     pub(super) fn server(&self) -> &'a Server {

@@ -106,6 +106,11 @@ impl Capacity {
         ["startup", "liveness"].into_iter().filter_map(|kind| self.probe(kind)).find(|probe| probe.passes != Some(true))
     }
 
+    /// The size of the data set that the results are about.
+    pub(crate) fn full_bytes(&self) -> u64 {
+        self.predicted_for_bytes.unwrap_or(self.data_bytes)
+    }
+
     /// Scales what was measured with `data_bytes` to the full size.
     pub(super) fn at_full_size(&self, measured: u64) -> u64 {
         self.predicted_for_bytes.map_or(measured, |full| scale(measured, full, self.data_bytes))

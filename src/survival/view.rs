@@ -217,6 +217,11 @@ impl Member {
         matches!(self.state, State::Redis(_) | State::Sentinel(_))
     }
 
+    /// Whether it is the container of `old` after a restart.
+    pub(super) fn is_restart_of(&self, old: &Self) -> bool {
+        (&self.uid, &self.container) == (&old.uid, &old.container) && self.restarts > old.restarts
+    }
+
     /// Whether the host is this pod's address or DNS name.
     pub(crate) fn is_at(&self, host: &str) -> bool {
         !host.is_empty() && (host == self.ip || host.split('.').next() == Some(&self.pod))

@@ -11,8 +11,8 @@ use std::{
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Disk {
-    /// When a sync last succeeded.
-    pub last_sync: Option<Instant>,
+    /// Whether a sync has ended.
+    pub has_synced: bool,
     /// When the sync began that is under way.
     pub syncing_since: Option<Instant>,
     /// The longest sync that has ended.

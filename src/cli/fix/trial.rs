@@ -1,7 +1,7 @@
 //! Runs `verify` on a copy, and judges whether a change helped and whether its rollout is safe.
 
 use crate::{
-    cli::Problem,
+    cli::{Problem, child_report::Report},
     survival::OLD_DO_NOT_RUN,
     verdict::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
@@ -12,8 +12,6 @@ use crate::{
     },
 };
 use anyhow::Context as _;
-use serde::Deserialize;
-use serde_json::Value;
 use std::{collections::BTreeSet, env, path::Path, process::Stdio};
 use tokio::process::Command;
 
@@ -35,18 +33,15 @@ impl Trial {
         let output = command.current_dir(folder).stdin(Stdio::null()).kill_on_drop(true).output().await;
         let output = output.context("this program cannot be started again")?;
         let exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == output.status.code()).unwrap_or(Exit::Unusable);
-        let Ok(report) = serde_json::from_slice::<Value>(&output.stdout) else {
+        let Ok(report) = serde_json::from_slice::<Report>(&output.stdout) else {
             let stderr = String::from_utf8_lossy(&output.stderr);
             return Err(Problem {
                 exit,
                 error: anyhow::anyhow!("{}", stderr.split_once("error: ").map_or(&*stderr, |(_, error)| error).trim()),
             });
         };
-        let scenarios = report["guarantees"].as_array().into_iter().flatten().filter_map(|guarantee| guarantee["scenarios"].as_array());
-        let scenarios =
-            scenarios.flatten().map(ScenarioResult::deserialize).collect::<Result<_, _>>().context("verify gave an unreadable report")?;
-        let reason = report["exit"]["reason"].as_str().unwrap_or_default().to_owned();
-        Ok(Self { verdict: Verdict { scenarios, ..Verdict::default() }, ending: Ending { exit, reason } })
+        let ending = Ending { exit, reason: report.reason().to_owned() };
+        Ok(Self { verdict: Verdict { scenarios: report.into_verdict().scenarios, ..Verdict::default() }, ending })
     }
 
     /// The findings that fail the run: errors, and the causes of losses at required events.

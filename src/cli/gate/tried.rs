@@ -1,7 +1,7 @@
 //! Runs `verify` in a version of the files, unless the same was run before.
 
 use super::{
-    super::{Problem, events::Choice, target::is_without_registries},
+    super::{Problem, child_report::Report, events::Choice, target::is_without_registries},
     Asked, past,
     sets::Set,
     version::Version,
@@ -9,30 +9,11 @@ use super::{
 use crate::verdict::{ScenarioResult, Verdict, survival::Event};
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use serde::Deserialize;
 use std::{collections::BTreeMap, env, fs, path::Path, process::Stdio};
 use tokio::process::Command;
 
 /// Upgrades that run on this machine at the same time, each in a process of its own.
 const AT_ONCE: usize = 4;
-
-/// As much of the JSON report as is compared.
-#[derive(Deserialize)]
-struct Report {
-    run: RunOf,
-    guarantees: Vec<GuaranteeOf>,
-    remarks: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct RunOf {
-    interrupted: bool,
-}
-
-#[derive(Deserialize)]
-struct GuaranteeOf {
-    scenarios: Vec<ScenarioResult>,
-}
 
 /// For each set its verdict before the change, after it, and of the upgrade; an empty one where nothing was to be tried.
 ///
@@ -89,10 +70,9 @@ async fn upgrade(version: &Version, set: &Set, asked: &Asked<'_>) -> Result<Verd
     let path = Some(Path::new(".").join(&new.manifests).components().collect::<std::path::PathBuf>());
     let path = path.filter(|path| version.folder.join(path).exists()).as_ref().unwrap_or(&new.manifests).display().to_string();
     let report = run(version, &[&path], &[&options[..], &from].concat(), &what.evidence).await?;
-    let scenarios = report.guarantees.into_iter().flat_map(|guarantee| guarantee.scenarios);
     let system = set.names[1].clone().unwrap_or_default();
-    let scenarios = scenarios.map(|scenario| ScenarioResult { system: system.clone(), ..scenario }).collect();
-    let verdict = Verdict { scenarios, remarks: report.remarks, interrupted: report.run.interrupted };
+    let scenarios = report.scenarios.into_iter().map(|scenario| ScenarioResult { system: system.clone(), ..scenario }).collect();
+    let verdict = Verdict { scenarios, ..report };
     cache_unless_pull_failed(&key(&options), &verdict);
     Ok(verdict)
 }
@@ -127,10 +107,9 @@ async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>) -> Result<
     for (options, group) in missing {
         let names: Vec<&String> = group.iter().map(|(_, name)| *name).collect();
         let report = run(version, &names, &options, &what.evidence).await?;
-        let scenarios: Vec<ScenarioResult> = report.guarantees.into_iter().flat_map(|guarantee| guarantee.scenarios).collect();
         for (index, name) in group {
-            let scenarios = scenarios.iter().filter(|scenario| scenario.system == *name).cloned().collect();
-            verdicts[index] = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.run.interrupted };
+            let scenarios = report.scenarios.iter().filter(|scenario| scenario.system == *name).cloned().collect();
+            verdicts[index] = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.interrupted };
             if let Some(key) = key(&sets[index], &options) {
                 cache_unless_pull_failed(&key, &verdicts[index]);
             }
@@ -139,7 +118,7 @@ async fn verdicts(version: &Version, sets: &[Set], asked: &Asked<'_>) -> Result<
     Ok(verdicts)
 }
 
-async fn run(version: &Version, names: &[&String], options: &[String], evidence: &Path) -> Result<Report, Problem> {
+async fn run(version: &Version, names: &[&String], options: &[String], evidence: &Path) -> Result<Verdict, Problem> {
     let program = env::current_exe().context("this program cannot be started again")?;
     let mut command = Command::new(program);
     command.arg("verify").args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
@@ -157,14 +136,14 @@ async fn run(version: &Version, names: &[&String], options: &[String], evidence:
         .await
         .context("this program cannot be started again")?;
     // What cannot run is compared without a run.
-    let without_untested = |mut report: Report| {
+    let without_untested = |mut verdict: Verdict| {
         let is_untested = |scenario: &ScenarioResult| {
             scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.seen.is_untested(&survival.redis))
         };
-        report.guarantees.iter_mut().for_each(|guarantee| guarantee.scenarios.retain(|scenario| !is_untested(scenario)));
-        report
+        verdict.scenarios.retain(|scenario| !is_untested(scenario));
+        verdict
     };
-    serde_json::from_slice(&output.stdout).map(without_untested).map_err(|error| {
+    serde_json::from_slice(&output.stdout).map(Report::into_verdict).map(without_untested).map_err(|error| {
         let told = String::from_utf8_lossy(&output.stderr);
         let told = told.lines().skip_while(|line| !line.starts_with("error: ")).collect::<Vec<_>>().join("\n");
         let told = if told.is_empty() { format!("it gave no report: {error}") } else { told.trim_start_matches("error: ").to_owned() };

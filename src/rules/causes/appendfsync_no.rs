@@ -24,17 +24,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let (server, config) = (&facts.redis.server, &facts.redis.server.config);
+    let config = &facts.redis.server.config;
     let explanation = match config.value("appendfsync") {
         _ if !config.is_on("appendonly", false) => return Vec::new(),
-        Some("no") => {
-            Explanation::new(server, "a power cut may lose 30 s of writes: appendfsync is no").at(Facts::setting(server, "appendfsync"))
-        }
+        Some("no") => facts.warn_of("appendfsync", "a power cut may lose 30 s of writes: appendfsync is no"),
         Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
             // No event contradicts this: the power is not cut during a save.
             let why = "a power cut during a save may lose writes in spite of appendfsync always: no-appendfsync-on-rewrite is on";
-            let explanation = Explanation::new(server, why).at(Facts::setting(server, "no-appendfsync-on-rewrite"));
-            return vec![explanation.fix("Set `no-appendfsync-on-rewrite no`.")];
+            return vec![facts.warn_of("no-appendfsync-on-rewrite", why).fix("Set `no-appendfsync-on-rewrite no`.")];
         }
         _ => return Vec::new(),
     };

@@ -22,8 +22,7 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let capacity = context.limit(Limit::Claim)?;
-    let redis = context.facts.roles.redis.iter().find(|redis| redis.server.id == context.server().id)?;
-    let (claim, place) = redis.claim_size(context.facts.set)?;
+    let (claim, place) = context.redis()?.claim_size(context.facts.set)?;
     let logged = context.observation.logs.iter().find_map(|log| logs::find(log, &["No space left", "Short write"]));
     let allowed = capacity.maxmemory_bytes.map(|bytes| format!("; maxmemory is {}", size(bytes))).unwrap_or_default();
     let explanation = context.explain(format!("the claim of {} cannot hold the data set and its rewrite{allowed}", size(claim)));

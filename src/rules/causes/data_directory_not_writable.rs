@@ -38,7 +38,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if context.upgraded_shard().is_some() {
         return Some(explanation.fix("The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb dump.rdb`, and put that file on the volume."));
     }
-    let data = &context.facts.roles.redis.iter().find(|redis| redis.server.id == context.server().id)?.data;
+    let data = &context.redis()?.data;
     if line.contains("Read-only") || data.volume == Volume::Container {
         return Some(explanation.at(data.place.clone()).fix("Mount a writable volume at the data directory."));
     }

@@ -36,7 +36,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod() && redis.maxmemory().flatten().is_some();
     let policy = server.config.value("maxmemory-policy").filter(|policy| is_store && policy.starts_with("allkeys"));
     let why = policy.map(|policy| format!("a full Redis would evict data that it persists: the policy is {policy}"));
-    Vec::from_iter(why.map(|why| Explanation::new(server, why).at(Facts::setting(server, "maxmemory-policy")).of_event(Event::MemoryFull)))
+    Vec::from_iter(why.map(|why| facts.warn_of("maxmemory-policy", why).of_event(Event::MemoryFull)))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

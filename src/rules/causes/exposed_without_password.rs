@@ -12,8 +12,7 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let has_login = facts.known("requirepass", "") != Some("")
-        || ["user", "aclfile", "tls-port"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
+    let has_login = facts.has_login() || facts.redis.server.config.setting("tls-port").is_some();
     let mut services = facts.redis.server.services.iter().filter_map(|service| facts.set.get(&service.key));
     let service = services.find(|service| !has_login && matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")))?;
     Some(facts.warn(format!("Service {} opens a Redis without a password to other machines", service.name())).about(service, "/spec/type"))

@@ -24,8 +24,6 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let has_login = facts.known("requirepass", "") != Some("")
-        || ["user", "aclfile"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
-    (facts.known("protected-mode", "no")? == "yes" && !has_login)
+    (facts.known("protected-mode", "no")? == "yes" && !facts.has_login())
         .then(|| facts.warn_of("protected-mode", "Redis would serve no other pod: it is in protected mode and has no password"))
 }

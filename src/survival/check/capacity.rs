@@ -52,7 +52,7 @@ impl Observation {
 impl Checked {
     pub(super) fn capacity(&mut self, observation: &Observation, capacity: &Capacity) {
         self.memory(observation, capacity);
-        let data = size(capacity.predicted_for_bytes.unwrap_or(capacity.data_bytes));
+        let data = size(capacity.full_bytes());
         if let (Some(claim), None) = (capacity.claim_bytes, capacity.peak_disk_bytes) {
             self.report(
                 SymptomKind::Limit(Limit::Claim),

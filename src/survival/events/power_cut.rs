@@ -46,7 +46,7 @@ async fn inject(run: &Run) -> Result {
         disk.borrow().hold.notify_one();
     }
     run.during(next_sync(of_masters)).await?;
-    let has_restarted = |old: &&Member| run.view().members.iter().any(|now| run.is_restart_of(now, old));
+    let has_restarted = |old: &&Member| run.view().members.iter().any(|now| now.is_restart_of(old));
     if let Some(member) = members.iter().find(has_restarted) {
         return Err(Error::Undecided(format!("{} restarted before the power cut, so its syncs are not known", member.pod)));
     }
@@ -69,7 +69,7 @@ async fn inject(run: &Run) -> Result {
 
 /// Returns when one of the disks begins its next sync: the moment with the most unsynced writes.
 async fn next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
-    disks.retain(|disk| disk.borrow().last_sync.is_some());
+    disks.retain(|disk| disk.borrow().has_synced);
     if !disks.is_empty() {
         let held = disks.iter_mut().map(|disk| Box::pin(async move { disk.wait_for(|disk| disk.is_held).await.is_ok() }));
         // If no sync follows, this moment is as bad as any.

@@ -88,11 +88,6 @@ impl Run {
         }
     }
 
-    /// Whether `now` is the container of `old` after a restart.
-    pub(in crate::survival) fn is_restart_of(&self, now: &Member, old: &Member) -> bool {
-        (&now.uid, &now.container) == (&old.uid, &old.container) && now.restarts > old.restarts
-    }
-
     /// Polls the process of `member` until `step` has a result. Returns `None`, and records why, if the process ends first.
     pub(in crate::survival) async fn while_it_runs<T>(
         &self,
@@ -104,7 +99,7 @@ impl Run {
         self.watch(async |view| {
             let now =
                 view.members.iter().find(|now| (&now.uid, &now.container, now.is_sentinel) == (&member.uid, &member.container, false));
-            let Some(now) = now.filter(|now| !self.is_restart_of(now, member)) else {
+            let Some(now) = now.filter(|now| !now.is_restart_of(member)) else {
                 self.measure(|capacity| capacity.exit = now.and_then(|now| now.last_exit.clone()));
                 return Ok(Poll::Ready(None));
             };

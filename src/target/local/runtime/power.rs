@@ -55,7 +55,7 @@ fn record(disk: &mut Disk, report: Report) {
     match report {
         Report::Attached => {}
         Report::SyncBegan => disk.syncing_since = Some(Instant::now()),
-        Report::SyncEnded => disk.last_sync = Some(Instant::now()),
+        Report::SyncEnded => disk.has_synced = true,
         Report::SyncHeld => (disk.syncing_since, disk.is_held) = (Some(Instant::now()), true),
         Report::Dropped(bytes) => disk.dropped = Some(Ok(bytes)),
         Report::Failed(why) => disk.dropped = Some(Err(why)),
