@@ -66,14 +66,23 @@ pub(super) fn cluster_nodes(text: &str) -> Vec<ClusterNode> {
     text.lines().filter_map(node).collect()
 }
 
+/// Whether a Sentinel reaches this replica or peer.
+///
+/// Sentinels learn of each other through the master, and flag a new peer only after `down-after-milliseconds`. Until its first
+/// reply, the unanswered ping and the "last reply" both date from its discovery.
+fn is_reachable(entry: &BTreeMap<String, String>) -> bool {
+    const SAME_MOMENT_MS: u64 = 10;
+    let age = |name: &str| entry.get(name).and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);
+    let (ping, reply) = (age("last-ping-sent"), age("last-ok-ping-reply"));
+    let has_replied = ping == 0 || reply > ping + SAME_MOMENT_MS;
+    has_replied && entry.get("flags").is_some_and(|flags| !flags.contains("s_down") && !flags.contains("disconnected"))
+}
+
 /// Combines an entry of `SENTINEL MASTERS` with that master's replicas and Sentinels.
 pub(super) fn monitor(master: &BTreeMap<String, String>, replicas: &Reply, sentinels: &Reply) -> Monitor {
     let text = |name: &str| master.get(name).cloned().unwrap_or_default();
     let number = |name| text(name).parse().unwrap_or(0);
-    let reachable = |reply| {
-        let is_up = |flags: &String| !flags.contains("s_down") && !flags.contains("disconnected");
-        entries(reply).filter(|entry| entry.get("flags").is_some_and(is_up)).filter_map(|mut entry| entry.remove("runid")).collect()
-    };
+    let reachable = |reply| entries(reply).filter(is_reachable).filter_map(|mut entry| entry.remove("runid")).collect();
     Monitor {
         name: text("name"),
         host: text("ip"),
@@ -94,6 +103,16 @@ pub(super) fn monitor(master: &BTreeMap<String, String>, replicas: &Reply, senti
 mod tests {
     use super::*;
     use proptest::{prelude::*, test_runner::RngSeed};
+
+    #[rstest::rstest]
+    #[case::has_replied("sentinel", 0, 400, true)]
+    #[case::has_replied_and_is_pinged_again("sentinel", 3, 1040, true)]
+    #[case::has_never_replied("sentinel", 1800, 1800, false)]
+    #[case::is_down("s_down,sentinel", 6000, 7000, false)]
+    fn a_peer_is_reachable_once_it_has_replied(#[case] flags: &str, #[case] ping: u64, #[case] reply: u64, #[case] expected: bool) {
+        let entry = [("flags", flags.into()), ("last-ping-sent", ping.to_string()), ("last-ok-ping-reply", reply.to_string())];
+        assert_eq!(is_reachable(&entry.map(|(name, value)| (name.into(), value)).into()), expected);
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
