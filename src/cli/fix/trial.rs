@@ -91,7 +91,10 @@ impl Trial {
     pub(super) fn migration(&self, fixed: &Finding) -> Vec<String> {
         let has_no_data = |scenario: &ScenarioResult| step_and_message(&scenario.outcome).1.starts_with(OLD_DO_NOT_RUN);
         let mut results = self.verdict.events().filter(|(scenario, _)| !has_no_data(scenario));
-        if results.all(|(_, result)| result.acknowledged > 0 && !result.loses() && !result.stays_down()) && !self.has("update-refused") {
+        // An upgrade that was not tried shows nothing.
+        let has_results = self.verdict.events().next().is_some() || self.verdict.scenarios.iter().any(has_no_data);
+        let keeps_data = results.all(|(_, result)| result.acknowledged > 0 && !result.loses() && !result.stays_down());
+        if has_results && keeps_data && !self.has("update-refused") {
             return Vec::new();
         }
         let findings = self.verdict.findings();
@@ -111,5 +114,17 @@ impl Trial {
 
     fn has(&self, id: &str) -> bool {
         self.verdict.findings().iter().any(|reported| reported.finding.id == id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollout_that_was_not_tried_is_not_safe() {
+        let fixed = crate::rules::failed_start("redis".into(), "it does not start".into(), None);
+        let steps = Trial::unusable("no scenario ran".into()).migration(&fixed);
+        assert_eq!(steps[0], "The rollout did not show that the data is kept: no scenario ran.");
     }
 }
