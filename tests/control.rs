@@ -1,6 +1,6 @@
 //! The local target as a cluster, tried from within its node with real Redis: each test is a sentence about Kubernetes.
 //!
-//! Has its own `main`, since the node must be entered before any thread exists; it speaks as libtest does.
+//! Has its own `main`, since the node must be entered before any thread exists.
 
 #[path = "control/admission.rs"]
 mod admission;
@@ -10,8 +10,6 @@ mod containers;
 mod entering;
 #[path = "control/images.rs"]
 mod images;
-#[path = "support/libtest.rs"]
-mod libtest;
 #[path = "control/limit_ranges.rs"]
 mod limit_ranges;
 #[path = "control/links.rs"]
@@ -32,14 +30,9 @@ mod truth;
 mod workloads;
 
 use anyhow::Result;
+use libtest_mimic::{Arguments, Trial};
 use redis_conformance::target::{image, local::node};
-use std::{
-    ffi::OsString,
-    future::Future,
-    pin::Pin,
-    process::ExitCode,
-    time::{Duration, Instant},
-};
+use std::{ffi::OsString, future::Future, pin::Pin, process::ExitCode, time::Duration};
 
 /// A test: its name and what makes it.
 pub(crate) type Test = (&'static str, fn() -> Pin<Box<dyn Future<Output = Result<()>> + Send>>);
@@ -60,7 +53,8 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Vec<OsString>) -> ExitCode {
-    let words: Vec<String> = arguments.into_iter().filter_map(|argument| argument.into_string().ok()).collect();
+    let mut options = Arguments::from_iter(["control".into()].into_iter().chain(arguments));
+    options.test_threads.get_or_insert(AT_ONCE);
     let all: Vec<Test> = [
         workloads::TESTS,
         containers::TESTS,
@@ -75,29 +69,14 @@ fn run(arguments: Vec<OsString>) -> ExitCode {
         truth::TESTS,
     ]
     .concat();
-    let Some(chosen) = libtest::chosen(&words, &all) else { return ExitCode::SUCCESS };
     tracing_subscriber::fmt().with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).with_writer(std::io::stderr).init();
-    let begun = Instant::now();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime can be made");
-    let failed = runtime.block_on(all_of(&chosen));
-    libtest::end(&failed, chosen.len(), all.len(), begun.elapsed())
-}
-
-async fn all_of(chosen: &[Test]) -> Vec<String> {
-    use futures::StreamExt;
-    let mut running = futures::stream::iter(chosen.iter().copied())
-        .map(|(name, test)| async move {
-            let begun = Instant::now();
-            let result = match tokio::time::timeout(LIMIT, tokio::spawn(test())).await {
-                Ok(joined) => joined.unwrap_or_else(|error| Err(error.into())),
-                Err(_) => Err(anyhow::anyhow!("not done within {LIMIT:?}")),
-            };
-            (name, begun.elapsed(), result)
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
+    let trial = |(name, test): Test| {
+        let runtime = runtime.handle().clone();
+        Trial::test(name, move || {
+            let result = runtime.block_on(async { tokio::time::timeout(LIMIT, tokio::spawn(test())).await });
+            result.map_err(|_| format!("not done within {LIMIT:?}"))??.map_err(|error| format!("{error:#}").into())
         })
-        .buffer_unordered(AT_ONCE);
-    let mut failed = Vec::new();
-    while let Some((name, took, result)) = running.next().await {
-        failed.extend(libtest::told(name, took, result));
-    }
-    failed
+    };
+    libtest_mimic::run(&options, all.into_iter().map(trial).collect()).exit_code()
 }

@@ -1,6 +1,6 @@
 //! The runtime of the local target, tried from within a node of its own: sandboxes, networks, containers and what is left of them.
 //!
-//! Has its own `main`, since the node must be entered before any thread exists; it speaks as libtest does.
+//! Has its own `main`, since the node must be entered before any thread exists.
 
 #[path = "runtime/commands.rs"]
 mod commands;
@@ -8,8 +8,6 @@ mod commands;
 mod containers;
 #[path = "support/node.rs"]
 mod entering;
-#[path = "support/libtest.rs"]
-mod libtest;
 #[path = "runtime/measures.rs"]
 mod measures;
 #[path = "runtime/network.rs"]
@@ -22,14 +20,9 @@ mod runs;
 mod scene;
 
 use anyhow::Result;
+use libtest_mimic::{Arguments, Trial};
 use redis_conformance::target::local::node;
-use std::{
-    ffi::OsString,
-    future::Future,
-    pin::Pin,
-    process::ExitCode,
-    time::{Duration, Instant},
-};
+use std::{ffi::OsString, future::Future, pin::Pin, process::ExitCode, time::Duration};
 
 /// A test: its name and what makes it.
 pub(crate) type Test = (&'static str, fn() -> Pin<Box<dyn Future<Output = Result<()>>>>);
@@ -56,26 +49,19 @@ fn run(arguments: Vec<OsString>) -> ExitCode {
         Some("--stubborn") => return wait_for_a_signal(true),
         _ => {}
     }
-    let all: Vec<Test> = if words.iter().any(|word| word == "--ignored") {
-        measures::TESTS.to_vec()
-    } else {
-        [network::TESTS, containers::TESTS, roots::TESTS, commands::TESTS, runs::TESTS].concat()
+    let mut options = Arguments::from_iter(["runtime".to_owned()].into_iter().chain(words));
+    options.test_threads = Some(1);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
+    let trial = |&(name, test): &Test| {
+        let runtime = runtime.handle().clone();
+        Trial::test(name, move || {
+            let result = runtime.block_on(async { tokio::time::timeout(LIMIT, tokio::task::LocalSet::new().run_until(test())).await });
+            result.map_err(|_| format!("not done within {LIMIT:?}"))?.map_err(|error| format!("{error:#}").into())
+        })
     };
-    let Some(chosen) = libtest::chosen(&words, &all) else { return ExitCode::SUCCESS };
-    let begun = Instant::now();
-    let mut failed = Vec::new();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime can be made");
-    for (name, test) in &chosen {
-        let began = Instant::now();
-        let result = runtime.block_on(async {
-            match tokio::time::timeout(LIMIT, tokio::task::LocalSet::new().run_until(test())).await {
-                Ok(result) => result,
-                Err(_) => Err(anyhow::anyhow!("not done within {LIMIT:?}")),
-            }
-        });
-        failed.extend(libtest::told(name, began.elapsed(), result));
-    }
-    libtest::end(&failed, chosen.len(), all.len(), begun.elapsed())
+    let tests = [network::TESTS, containers::TESTS, roots::TESTS, commands::TESTS, runs::TESTS].into_iter().flatten().map(trial);
+    let measures = measures::TESTS.iter().map(|test| trial(test).with_ignored_flag(true));
+    libtest_mimic::run(&options, tests.chain(measures).collect()).exit_code()
 }
 
 /// What a harness does that is interrupted: it ends in order, or does not. By SIGTERM, since a shell may have started us in the

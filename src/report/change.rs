@@ -162,7 +162,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
         }
         if !same.is_empty() {
             let what: Vec<String> = same.iter().map(|change| harmless(&self::what(change))).collect();
-            let what = if what.len() > 8 { format!("{} promises", what.len()) } else { what.join(", ") };
+            let what = if what.len() > 8 { format!("{} guarantees", what.len()) } else { what.join(", ") };
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, format!("as good as before: {what}")));
         }
     }
@@ -356,7 +356,7 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     #[test]
     fn systems_that_list_tests_see_a_failure_for_each_event_that_got_worse() {
         let text = crate::report::junit::change(&compared(), &Style::PLAIN);
-        assert!(text.contains(r#"tests="3" failures="2" errors="0" skipped="0""#), "{text}");
+        assert!(text.contains(r#"tests="3" skipped="0" errors="0" failures="2""#), "{text}");
         assert!(text.contains(r#"<testcase classname="k8s" name="StatefulSet shop/redis: pod deleted">"#), "{text}");
         assert!(text.contains(r#"<failure type="worse" message="keeps all writes → LOSES writes">"#), "{text}");
     }

@@ -1,123 +1,81 @@
-//! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: one suite a document, one case a scenario.
+//! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: a suite for each document, a case for each scenario.
 
 use super::{Compared, Predicted, Run, Style, change::turned, terminal::nearby};
 use crate::verdict::{
     Outcome, ScenarioResult,
     survival::{Event, Survival},
 };
-use std::{
-    fmt::{self, Write as _},
-    time::Duration,
+use quick_junit::{
+    NonSuccessKind::{Error, Failure},
+    Report, TestCase, TestCaseStatus as Status, TestSuite,
 };
 
-/// Writes the whole report; the style is for people only.
+/// Writes the report of `verify`.
 pub(super) fn render(run: &Run, _: &Style) -> String {
-    let mut documents: Vec<((&str, &str), Vec<&ScenarioResult>)> = Vec::new();
+    let mut report = Report::new("redis-conformance");
+    report.set_time(run.took);
+    let mut documents: Vec<Vec<&ScenarioResult>> = Vec::new();
     for scenario in &run.verdict.scenarios {
-        let document = (scenario.system.as_str(), scenario.feature.as_str());
-        match documents.iter_mut().find(|(known, _)| *known == document) {
-            Some((_, scenarios)) => scenarios.push(scenario),
-            None => documents.push((document, vec![scenario])),
+        match documents.iter_mut().find(|known| (&known[0].system, &known[0].feature) == (&scenario.system, &scenario.feature)) {
+            Some(scenarios) => scenarios.push(scenario),
+            None => documents.push(vec![scenario]),
         }
     }
-    let all: Vec<&ScenarioResult> = run.verdict.scenarios.iter().collect();
-    let fails = |scenario: &ScenarioResult| matches!(scenario.outcome, Outcome::Failed { .. }) || lost(scenario, &run.required).is_some();
-    let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let _ = writeln!(
-        out,
-        r#"<testsuites name="redis-conformance" tests="{}" failures="{}" errors="{}" time="{}">"#,
-        all.len(),
-        count(&all, fails),
-        count(&all, |scenario| matches!(scenario.outcome, Outcome::Broken { .. })),
-        seconds(run.took),
-    );
-    for ((system, feature), scenarios) in documents {
-        let _ = writeln!(
-            out,
-            r#"  <testsuite name="{}" tests="{}" failures="{}" errors="{}" skipped="{}" time="{}" timestamp="{}" file="{}">"#,
-            Xml(&format!("{system} · {feature}")),
-            scenarios.len(),
-            count(&scenarios, fails),
-            count(&scenarios, |scenario| matches!(scenario.outcome, Outcome::Broken { .. })),
-            count(&scenarios, |scenario| matches!(scenario.outcome, Outcome::Skipped { .. } | Outcome::Unsupported { .. })),
-            seconds(scenarios.iter().map(|scenario| scenario.took).sum()),
-            Xml(&run.started),
-            Xml(&scenarios.first().map(|scenario| scenario.place.file.display().to_string()).unwrap_or_default()),
-        );
-        properties(&mut out, run);
-        for scenario in scenarios {
-            case(&mut out, scenario, run);
-        }
-        out.push_str("  </testsuite>\n");
+    for scenarios in documents {
+        let mut suite = TestSuite::new(format!("{} · {}", scenarios[0].system, scenarios[0].feature));
+        suite.set_time(scenarios.iter().map(|scenario| scenario.took).sum());
+        suite.extra.insert("timestamp".into(), run.started.as_str().into());
+        suite.extra.insert("file".into(), scenarios[0].place.file.display().to_string().into());
+        let properties = [("run", &run.id), ("target", &run.target), ("version", &run.version)].into_iter();
+        let properties = properties.chain(run.verdict.remarks.iter().map(|remark| ("remark", remark)));
+        suite.add_properties(properties.map(|(name, value)| (name, value.as_str())));
+        suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run)));
+        report.add_test_suite(suite);
     }
-    out.push_str("</testsuites>\n");
-    out
+    xml(&report)
 }
 
-/// Writes what a change does: a case for each event of a Redis and for each promise, which fails if it lets the change fail.
+/// Writes the report of `gate`: a case for each event of a Redis and for each guarantee.
 pub(super) fn change(compared: &Compared, _: &Style) -> String {
-    let all = &compared.changes.changes;
-    let failures = all.iter().filter(|change| change.turn.fails(compared.strict)).count();
-    let skipped = all.iter().filter(|change| change.turn.is_open()).count() + compared.changes.undecided.len();
-    let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let errors = compared.changes.error.iter().count();
-    let tests = all.len() + compared.changes.undecided.len() + errors;
-    let _ = writeln!(out, r#"<testsuites name="redis-conformance gate" tests="{tests}" failures="{failures}" errors="{errors}">"#);
-    let name = format!("{} compared with {}", compared.head, compared.base);
-    let _ =
-        writeln!(out, r#"  <testsuite name="{}" tests="{tests}" failures="{failures}" errors="{errors}" skipped="{skipped}">"#, Xml(&name));
-    for change in all {
-        let _ = writeln!(
-            out,
-            r#"    <testcase classname="{}" name="{}">"#,
-            Xml(&change.system),
-            Xml(&format!("{}: {}", change.subject, change.what))
-        );
-        let (words, why) = (turned(change), change.why.join("\n"));
+    let (changes, mut suite) = (&compared.changes, TestSuite::new(format!("{} compared with {}", compared.head, compared.base)));
+    for change in &changes.changes {
+        let mut status = match change.turn {
+            turn if turn.fails(compared.strict) => Status::non_success(Failure),
+            turn if turn.is_open() => Status::skipped(),
+            _ => Status::success(),
+        };
+        status.set_message(turned(change)).set_description(change.why.join("\n"));
         if change.turn.fails(compared.strict) {
-            let _ = writeln!(out, r#"      <failure type="worse" message="{}">{}</failure>"#, Xml(&words), Xml(&why));
-        } else if change.turn.is_open() {
-            let _ = writeln!(out, r#"      <skipped message="{}">{}</skipped>"#, Xml(&words), Xml(&why));
+            status.set_type("worse");
         }
-        let findings: Vec<String> = change.findings.iter().map(|&index| compared.changes.findings[index].finding.to_string()).collect();
-        if !findings.is_empty() {
-            let _ = writeln!(out, "      <system-out>{}</system-out>", Xml(&findings.join("\n")));
-        }
-        out.push_str("    </testcase>\n");
+        let findings: Vec<String> = change.findings.iter().map(|&index| changes.findings[index].finding.to_string()).collect();
+        suite.add_test_case(case(&change.system, &format!("{}: {}", change.subject, change.what), status, &findings));
     }
-    for reason in &compared.changes.undecided {
-        let _ = writeln!(out, r#"    <testcase classname="gate" name="not decided"><skipped message="{}"/></testcase>"#, Xml(reason));
+    let undecided = changes.undecided.iter().map(|reason| ("not decided", Status::skipped(), reason));
+    let error = changes.error.iter().map(|error| ("not tested", Status::non_success(Error), &error.reason));
+    for (name, mut status, reason) in undecided.chain(error) {
+        status.set_message(reason.as_str());
+        suite.add_test_case(case("gate", name, status, &[]));
     }
-    if let Some(error) = &compared.changes.error {
-        let _ = writeln!(out, r#"    <testcase classname="gate" name="not tested"><error message="{}"/></testcase>"#, Xml(&error.reason));
-    }
-    out.push_str("  </testsuite>\n</testsuites>\n");
-    out
+    xml(Report::new("redis-conformance gate").add_test_suite(suite))
 }
 
-/// Writes what `check` predicts: a case for each finding, and one for the check as a whole.
+/// Writes the report of `check`: a case for each finding, and one for the check as a whole.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
-    let (tests, failures) = (predicted.findings.len() + 1, predicted.findings.iter().filter(|reported| predicted.fails(reported)).count());
-    let counts = format!(r#"name="redis-conformance check" tests="{tests}" failures="{failures}" errors="0""#);
-    let mut out = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {counts}>\n  <testsuite {counts}>\n");
-    let _ = writeln!(out, r#"    <testcase classname="check" name="{}"/>"#, Xml(&predicted.exit().reason));
+    const NAME: &str = "redis-conformance check";
+    let mut suite = TestSuite::new(NAME);
+    suite.add_test_case(case("check", &predicted.exit().reason, Status::success(), &[]));
     for reported in &predicted.findings {
-        let (finding, element) = (&reported.finding, if predicted.fails(reported) { "failure" } else { "system-out" });
-        let (name, text) = (format!("{}: {}", finding.subject, finding.id), finding.to_string());
-        let (system, name, text) = (Xml(&reported.system), Xml(&name), Xml(&text));
-        let _ = writeln!(out, r#"    <testcase classname="{system}" name="{name}"><{element}>{text}</{element}></testcase>"#);
+        let (name, text) = (format!("{}: {}", reported.finding.subject, reported.finding.id), reported.finding.to_string());
+        suite.add_test_case(if predicted.fails(reported) {
+            let mut status = Status::non_success(Failure);
+            status.set_description(text);
+            case(&reported.system, &name, status, &[])
+        } else {
+            case(&reported.system, &name, Status::success(), &[text])
+        });
     }
-    out + "  </testsuite>\n</testsuites>\n"
-}
-
-fn properties(out: &mut String, run: &Run) {
-    out.push_str("    <properties>\n");
-    let known = [("run", &run.id), ("target", &run.target), ("version", &run.version)];
-    let remarks = run.verdict.remarks.iter().map(|remark| ("remark", remark));
-    for (name, value) in known.into_iter().chain(remarks) {
-        let _ = writeln!(out, r#"      <property name="{name}" value="{}"/>"#, Xml(value));
-    }
-    out.push_str("    </properties>\n");
+    xml(Report::new(NAME).add_test_suite(suite))
 }
 
 /// What a passed scenario shows to be lost at an event that every Redis must survive.
@@ -130,50 +88,47 @@ fn lost<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Surv
 fn words(survival: &Survival) -> String {
     let writes = format!("{} of {} writes lost", survival.lost, survival.acknowledged);
     let in_flight = survival.lost_in_flight().map(|writes| format!("{} lost during the event", writes.lost));
-    let told = std::iter::once(writes).chain(in_flight).chain(survival.causes.iter().map(ToString::to_string)).collect::<Vec<_>>();
-    format!("{} {}: {}; {}", survival.redis, survival.event, survival.fate, told.join("; "))
+    let parts = std::iter::once(writes).chain(in_flight).chain(survival.causes.iter().map(ToString::to_string)).collect::<Vec<_>>();
+    format!("{} {}: {}; {}", survival.redis, survival.event, survival.fate, parts.join("; "))
 }
 
-fn case(out: &mut String, scenario: &ScenarioResult, run: &Run) {
-    let repetition = if scenario.repetition > 1 { format!(" #{}", scenario.repetition) } else { String::new() };
-    let _ = writeln!(
-        out,
-        r#"    <testcase classname="{}.{}" name="{}" time="{}">"#,
-        Xml(&scenario.system),
-        Xml(&scenario.guarantee),
-        Xml(&format!("{}: {}{repetition}", scenario.promise, scenario.scenario)),
-        seconds(scenario.took),
-    );
-    let mut element = |name: &str, kind: &str, message: &str, text: &str| {
-        let message = Xml(message.lines().next().unwrap_or_default());
-        let _ = writeln!(out, r#"      <{name} type="{kind}" message="{message}">{}</{name}>"#, Xml(text));
+fn scenario_case(scenario: &ScenarioResult, run: &Run) -> TestCase {
+    let explained = |mut status: Status, kind: &str, message: &str, step: &str, text: &str| {
+        status.set_type(kind).set_message(message.lines().next().unwrap_or_default()).set_description(details(scenario, step, text));
+        status
     };
-    match &scenario.outcome {
-        Outcome::Passed => {
-            if let Some(survival) = lost(scenario, &run.required) {
-                let message = format!("--require {}: {}", survival.event, words(survival));
-                element("failure", "lost", &message, &told(scenario, "", &message));
-            }
-        }
+    let status = match &scenario.outcome {
+        Outcome::Passed => lost(scenario, &run.required).map_or_else(Status::success, |survival| {
+            let message = format!("--require {}: {}", survival.event, words(survival));
+            explained(Status::non_success(Failure), "lost", &message, "", &message)
+        }),
         Outcome::Failed { step, message } => {
-            element("failure", if scenario.is_blocked() { "blocked" } else { "violated" }, message, &told(scenario, step, message));
+            explained(Status::non_success(Failure), if scenario.is_blocked() { "blocked" } else { "violated" }, message, step, message)
         }
-        Outcome::Broken { step, message } => element("error", "broken", message, &told(scenario, step, message)),
+        Outcome::Broken { step, message } => explained(Status::non_success(Error), "broken", message, step, message),
         Outcome::Unsupported { capability, reason } => {
-            element("skipped", "not-proven-here", &format!("not proven: {capability}"), &told(scenario, "", reason));
+            explained(Status::skipped(), "not-proven-here", &format!("not proven: {capability}"), "", reason)
         }
-        Outcome::Skipped { reason } => element("skipped", "left-out", reason, &told(scenario, "", reason)),
-    }
+        Outcome::Skipped { reason } => explained(Status::skipped(), "left-out", reason, "", reason),
+    };
     let fixtures = scenario.fixtures.iter().map(|fixture| format!("with fixture {fixture}"));
     let survival = scenario.survival.iter().map(|survival| words(survival));
-    let told: Vec<String> = survival.chain(super::caveats::log(&run.verdict, scenario)).chain(fixtures).collect();
-    if !told.is_empty() {
-        let _ = writeln!(out, "      <system-out>{}</system-out>", Xml(&told.join("\n")));
-    }
-    out.push_str("    </testcase>\n");
+    let output: Vec<String> = survival.chain(super::caveats::log(&run.verdict, scenario)).chain(fixtures).collect();
+    let repetition = if scenario.repetition > 1 { format!(" #{}", scenario.repetition) } else { String::new() };
+    let name = format!("{}: {}{repetition}", scenario.promise, scenario.scenario);
+    let mut case = case(&format!("{}.{}", scenario.system, scenario.guarantee), &name, status, &output);
+    case.set_time(scenario.took);
+    case
 }
 
-fn told(scenario: &ScenarioResult, step: &str, message: &str) -> String {
+fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase {
+    let mut case = TestCase::new(name, status);
+    case.set_classname(class);
+    case.system_out = (!output.is_empty()).then(|| output.join("\n").into());
+    case
+}
+
+fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     let mut lines = vec![scenario.place.to_string()];
     lines.extend([step, message].into_iter().filter(|line| !line.is_empty()).map(ToOwned::to_owned));
     lines.extend(scenario.manifests.iter().map(|place| format!("manifest {place}")));
@@ -181,32 +136,14 @@ fn told(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     lines.join("\n")
 }
 
-fn count(scenarios: &[&ScenarioResult], wanted: impl Fn(&ScenarioResult) -> bool) -> usize {
-    scenarios.iter().filter(|scenario| wanted(scenario)).count()
-}
-
-fn seconds(time: Duration) -> String {
-    format!("{:.3}", time.as_secs_f64())
-}
-
-/// Text for an attribute or an element; what XML cannot hold at all becomes a replacement character.
-struct Xml<'a>(&'a str);
-
-impl fmt::Display for Xml<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for letter in self.0.chars() {
-            match letter {
-                '&' => f.write_str("&amp;")?,
-                '<' => f.write_str("&lt;")?,
-                '>' => f.write_str("&gt;")?,
-                '"' => f.write_str("&quot;")?,
-                '\n' | '\t' => f.write_char(letter)?,
-                '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => f.write_char('\u{fffd}')?,
-                _ => f.write_char(letter)?,
-            }
-        }
-        Ok(())
-    }
+#[expect(clippy::expect_used, reason = "writing to memory cannot fail, and the expression is a constant")]
+fn xml(report: &Report) -> String {
+    // Jenkins' schema has no `skipped` on the root, and XML cannot hold these two characters.
+    let xml = report.to_string().expect("XML").replacen(&format!(r#" skipped="{}""#, report.skipped), "", 1);
+    let xml = xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
+    // These attributes come first in released reports, which scripts may search as text.
+    let second = regex::Regex::new(r#"(<[a-z]+)( [a-z]+="[^"]*")( (?:classname|type)="[^"]*")"#).expect("an expression");
+    second.replace_all(&xml, "$1$3$2").into_owned()
 }
 
 #[cfg(test)]
@@ -227,7 +164,11 @@ mod tests {
     }
 
     #[test]
-    fn what_xml_cannot_hold_is_replaced() {
-        assert_eq!(Xml("a<b> & \"c\"\u{1b}[0m\0\n").to_string(), "a&lt;b&gt; &amp; &quot;c&quot;\u{fffd}[0m\u{fffd}\n");
+    fn what_xml_or_the_schema_cannot_hold_is_left_out() {
+        let xml = xml(&Report::new("a<b> & \"c\"\u{1b}[0m\0\u{ffff}"));
+        assert!(
+            xml.contains("<testsuites name=\"a&lt;b&gt; &amp; &quot;c&quot;\u{fffd}\" tests=\"0\" failures=\"0\" errors=\"0\">"),
+            "{xml}"
+        );
     }
 }

@@ -1,26 +1,24 @@
 //! The lane on kind: the same features on a real cluster, what killed runs leave and how it is mended, and clusters that existed before.
 //!
 //! Needs Docker and kind; where kind cannot pull its nodes' image, `REDIS_CONFORMANCE_NODE_IMAGE` names it. Nearly all tests share one
-//! cluster, one after the other, and have a `main` of their own so that it is deleted whatever becomes of them; they speak as libtest does.
+//! cluster, one after the other, and have a `main` of their own so that it is deleted whatever becomes of them.
 
 mod alone;
 mod cluster;
 mod documents;
 mod existing;
 mod killed;
-#[path = "../support/libtest.rs"]
-mod libtest;
 mod measures;
 mod refusals;
 #[path = "../support/report.rs"]
 mod report;
 
 use cluster::Cluster;
+use libtest_mimic::{Arguments, Failed, Trial};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     process::ExitCode,
-    thread,
-    time::{Duration, Instant},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 /// A test: its name and what it does.
@@ -31,7 +29,7 @@ type Test = (&'static str, Place);
 enum Place {
     /// On the cluster that all share, one after the other.
     Common(fn(&Cluster)),
-    /// On a cluster of its own, beside the others.
+    /// On a cluster of its own.
     Own(fn()),
 }
 use Place::{Common, Own};
@@ -55,38 +53,25 @@ const IGNORED: &[Test] = &[
 ];
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let all = if words.iter().any(|word| word == "--ignored") { IGNORED } else { ALL };
-    let Some(chosen) = libtest::chosen(&words, all) else { return ExitCode::SUCCESS };
-    if chosen.is_empty() {
-        return libtest::end(&[], 0, all.len(), Duration::ZERO);
-    }
-    let (begun, mut cluster) = (Instant::now(), Cluster::make());
-    println!("the cluster {} is there after {:.0} s", cluster.name, begun.elapsed().as_secs_f64());
-    let mut failed = Vec::new();
-    thread::scope(|scope| {
-        let mut beside = Vec::new();
-        for &(name, place) in &chosen {
-            match place {
-                Own(test) => beside.push(scope.spawn(move || tried(name, test))),
-                Common(test) => {
-                    let failure = tried(name, || test(&cluster));
-                    if failure.is_some() {
-                        cluster.keep_evidence(name);
-                    }
-                    failed.extend(failure);
-                }
+    let options = Arguments { test_threads: Some(1), ..Arguments::from_args() };
+    let shared = Arc::new(Mutex::new(None));
+    let trial = |&(name, place): &Test| {
+        let shared = Arc::clone(&shared);
+        Trial::test(name, move || match place {
+            Own(test) => {
+                test();
+                Ok(())
             }
-        }
-        failed.extend(beside.into_iter().filter_map(|test| test.join().expect("its panics are caught")));
-    });
-    drop(cluster);
-    libtest::end(&failed, chosen.len(), all.len(), begun.elapsed())
-}
-
-/// Runs a test and says what became of it; what it asserted stands on standard error already.
-fn tried(name: &str, test: impl FnOnce()) -> Option<String> {
-    let begun = Instant::now();
-    let result = catch_unwind(AssertUnwindSafe(test)).map_err(|_| anyhow::anyhow!("see its panic above"));
-    libtest::told(name, begun.elapsed(), result)
+            Common(test) => {
+                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                let cluster = shared.get_or_insert_with(Cluster::make);
+                catch_unwind(AssertUnwindSafe(|| test(cluster))).map_err(|_| {
+                    cluster.keep_evidence(name);
+                    Failed::from("see its panic above")
+                })
+            }
+        })
+    };
+    let trials = ALL.iter().map(trial).chain(IGNORED.iter().map(|test| trial(test).with_ignored_flag(true)));
+    libtest_mimic::run(&options, trials.collect()).exit_code()
 }

@@ -39,7 +39,7 @@ impl Program {
             && let Some(length) = elf.without_debugging
         {
             program.length = length;
-            program.head = elf.head_without_sections().to_vec();
+            program.head = elf.head_without_sections();
         }
         Ok(program)
     }
