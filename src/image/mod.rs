@@ -19,8 +19,6 @@ mod manifest;
 mod near;
 mod proxy;
 mod pull;
-#[cfg(test)]
-mod random;
 mod reference;
 mod registries;
 mod registry;

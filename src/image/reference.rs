@@ -84,8 +84,9 @@ pub(super) fn is_tag(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::random::Random;
+    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
     use rstest::rstest;
+    use std::cell::Cell;
 
     #[rstest]
     #[case("redis", "docker.io/library/redis:latest")]
@@ -123,23 +124,21 @@ mod tests {
 
     #[test]
     fn whatever_is_accepted_can_stand_in_an_address_and_means_the_same_when_it_is_read_again() {
-        let mut accepted = 0;
-        for seed in 0..20_000 {
-            let mut random = Random::new(seed);
-            let parts =
-                ["redis", "a.b", "localhost", ":", "/", "@", "..", "-", "_", "5000", "A", "?", "#", "%2f", " ", "é", "[", "]", "\n"];
-            let digest = Digest::of(b"").to_string();
-            let mut text: String = (0..=random.below(7)).map(|_| random.pick(&parts)).collect();
-            if random.below(4) == 0 {
-                text += &format!("@{digest}");
+        const PARTS: &[&str] =
+            &["redis", "a.b", "localhost", ":", "/", "@", "..", "-", "_", "5000", "A", "?", "#", "%2f", " ", "é", "[", "]", "\n"];
+        let (accepted, digest) = (Cell::new(0), format!("@{}", Digest::of(b"")));
+        let config = ProptestConfig { cases: 20000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+        proptest!(config, |(parts in vec(select(PARTS), 1..8), has_digest in prop::bool::weighted(0.25))| {
+            let text = parts.concat() + if has_digest { digest.as_str() } else { "" };
+            if let Ok(reference) = Reference::parse(&text) {
+                accepted.update(|count| count + 1);
+                let full = reference.to_string();
+                let path = format!("/{}/{}/", reference.repository, reference.version());
+                prop_assert!(full.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./:@_-[]".contains(&byte)), "{full:?}");
+                prop_assert!(!path.contains("/../"), "{full:?}");
+                prop_assert_eq!(Reference::parse(&full).unwrap(), reference);
             }
-            let Ok(reference) = Reference::parse(&text) else { continue };
-            accepted += 1;
-            let full = reference.to_string();
-            assert!(full.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./:@_-[]".contains(&byte)), "{text:?} became {full:?}");
-            assert!(!format!("/{}/{}/", reference.repository, reference.version()).contains("/../"), "{text:?} became {full:?}");
-            assert_eq!(Reference::parse(&full).unwrap(), reference, "{text:?} became {full:?}");
-        }
-        assert!(accepted > 500, "only {accepted} of all were references");
+        });
+        assert!(accepted.get() > 500, "only {} of all were references", accepted.get());
     }
 }

@@ -348,7 +348,7 @@ fn time(seconds: u64) -> TimeSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::random::Random;
+    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
     use std::{
         collections::BTreeMap,
         fs,
@@ -356,8 +356,8 @@ mod tests {
     };
     use tempfile::TempDir;
 
-    const NAMES: [&str; 3] = ["a", "b", "c"];
-    const TARGETS: [&str; 9] = ["a", "b/c", "/a", "/b/c", "..", "../a", "../../../b", "/", "/c"];
+    const NAMES: &[&str] = &["a", "b", "c"];
+    const TARGETS: &[&str] = &["a", "b/c", "/a", "/b/c", "..", "../a", "../../../b", "/", "/c"];
 
     fn attributes(mode: u32) -> Attributes {
         Attributes { mode, uid: 0, gid: 0, modified: 1_000_000_000 }
@@ -481,10 +481,11 @@ mod tests {
         }
     }
 
+    /// The kind of a layer's entry, its path, and the targets for a hard and for a symbolic link.
+    type Step = (u8, Vec<&'static str>, Vec<&'static str>, &'static str);
+
     /// Does one thing to both; whether each could do it.
-    fn step(random: &mut Random, number: usize, tree: &mut Tree, model: &mut Model) -> (String, bool, bool) {
-        let path: Vec<_> = (0..=random.below(3)).map(|_| random.pick(&NAMES)).collect();
-        let other: Vec<_> = (0..=random.below(2)).map(|_| random.pick(&NAMES)).collect();
+    fn step((kind, path, other, target): Step, number: usize, tree: &mut Tree, model: &mut Model) -> (String, bool, bool) {
         let (name, parent) = path.split_last().unwrap();
         let (path, other_path): (PathBuf, PathBuf) = (path.iter().collect(), other.iter().collect());
         let place = |model: &mut Model| {
@@ -492,7 +493,7 @@ mod tests {
             model.brought.insert((folder, name));
             Some(folder)
         };
-        match random.below(12) {
+        match kind {
             0 => {
                 tree.next_layer();
                 model.brought.clear();
@@ -521,7 +522,6 @@ mod tests {
                 (format!("folder {path:?}"), tree.folder(&path, attributes(0o755)).is_ok(), expected.is_some())
             }
             5..=7 => {
-                let target = random.pick(&TARGETS);
                 let expected = place(model).map(|folder| model.put(folder, name, Node::Link(target)));
                 (format!("link {path:?} to {target}"), tree.link(&path, Path::new(target), attributes(0o777)).is_ok(), expected.is_some())
             }
@@ -547,30 +547,31 @@ mod tests {
         }
     }
 
-    #[test]
-    fn any_sequence_of_entries_makes_what_a_simple_model_says_and_nothing_outside() {
-        let around = TempDir::new().unwrap();
-        NAMES.iter().for_each(|name| fs::write(around.path().join(name), "outside").unwrap());
-        for seed in 0..100 {
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_sequence_of_entries_makes_what_a_simple_model_says_and_nothing_outside(
+            steps in vec((0..12u8, vec(select(NAMES), 1..4), vec(select(NAMES), 1..3), select(TARGETS)), 0..80),
+        ) {
+            let around = TempDir::new().unwrap();
+            NAMES.iter().for_each(|name| fs::write(around.path().join(name), "outside").unwrap());
             let root = around.path().join("root");
             fs::create_dir(&root).unwrap();
-            let (mut random, mut tree) = (Random::new(seed), Tree::new(&root).unwrap());
+            let mut tree = Tree::new(&root).unwrap();
             let mut model = Model { nodes: vec![Node::Folder(BTreeMap::new())], ..Model::default() };
-            let mut steps = Vec::new();
-            for number in 0..40 {
-                let (step, done, expected) = step(&mut random, number, &mut tree, &mut model);
-                steps.push(step);
-                assert_eq!(done, expected, "seed {seed}: {steps:#?}");
+            for (number, next) in steps.into_iter().enumerate() {
+                let (what, done, expected) = step(next, number, &mut tree, &mut model);
+                prop_assert_eq!(done, expected, "{}", what);
             }
             let (mut found, mut wanted) = (BTreeMap::new(), BTreeMap::new());
             list(&root, Path::new(""), &mut found);
             model.list(0, Path::new(""), &mut wanted);
-            assert_eq!(found, wanted, "seed {seed}: {steps:#?}");
+            prop_assert_eq!(found, wanted);
             tree.finish().unwrap();
             remove_all(&root).unwrap();
-            let outside: Vec<_> =
-                fs::read_dir(around.path()).unwrap().flatten().map(|entry| fs::read_to_string(entry.path()).unwrap()).collect();
-            assert_eq!(outside, ["outside"; 3], "seed {seed}: {steps:#?}");
+            let outside = fs::read_dir(around.path()).unwrap().flatten().map(|entry| fs::read_to_string(entry.path()).unwrap());
+            prop_assert_eq!(outside.collect::<Vec<_>>(), ["outside"; 3]);
         }
     }
 

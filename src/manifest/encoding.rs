@@ -26,25 +26,24 @@ fn last_line(text: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::{prelude::*, test_runner::RngSeed};
     use rstest::rstest;
 
     fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(bytes).collect()
     }
 
-    #[test]
-    fn any_text_is_the_same_in_every_encoding() {
-        let mut numbers =
-            std::iter::successors(Some(0x9e37_79b9_u32), |last| Some(last.wrapping_mul(1_664_525).wrapping_add(1_013_904_223)));
-        for length in (0..40).cycle().take(1000) {
-            // Letters of one, two and three bytes and beyond the first plane, in equal parts.
-            let letters =
-                numbers.by_ref().map(|number| (number >> 8) % (1 << [7, 11, 16, 20][number as usize >> 30])).filter_map(char::from_u32);
-            let text: String = std::iter::once('#').chain(letters.filter(|letter| *letter != '\0').take(length)).collect();
-            assert_eq!(decode(text.clone().into_bytes()), Ok(text.clone()));
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 1000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+
+        /// Letters of one, two, three and four bytes, in equal parts.
+        #[test]
+        fn any_text_is_the_same_in_every_encoding(text in r"#([\x01-\x7f]|[\u{80}-\u{7ff}]|[\u{800}-\u{d7ff}]|[\u{e000}-\u{10ffff}]){0,40}") {
+            prop_assert_eq!(decode(text.clone().into_bytes()), Ok(text.clone()));
+            let marked = format!("\u{feff}{text}");
             for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-                assert_eq!(decode(utf16(&text, bytes)), Ok(text.clone()));
-                assert_eq!(decode(utf16(&format!("\u{feff}{text}"), bytes)), Ok(text.clone()));
+                prop_assert_eq!(decode(utf16(&text, bytes)), Ok(text.clone()));
+                prop_assert_eq!(decode(utf16(&marked, bytes)), Ok(text.clone()));
             }
         }
     }

@@ -294,6 +294,11 @@ fn name(text: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::{
+        prelude::*,
+        sample::{Index, select},
+        test_runner::RngSeed,
+    };
     use rstest::rstest;
 
     fn texts(query: &str) -> Result<Vec<String>, String> {
@@ -329,45 +334,34 @@ mod tests {
         assert!(texts(query).is_err_and(|words| !words.is_empty()), "{query}");
     }
 
-    /// Numbers that look random and are the same each time.
-    struct Numbers(u64);
-
-    impl Numbers {
-        fn below(&mut self, end: usize) -> usize {
-            self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(self.0 >> 33).expect("31 bits") % end
-        }
+    /// A query, and the selectors in it.
+    fn any_query() -> impl Strategy<Value = (String, Vec<String>)> {
+        const LABELS: &[&str] = &["", "{a=\"b) or c\"}", "{a!=\"\",b=~'x.*'}"];
+        const CALLS: &[(&str, &str)] = &[("(", ")"), ("rate(", "[5m:1m])"), ("sum by (pod) (", ")")];
+        const OPERATORS: &[&str] = &[" + ", "-", " == bool ", " and on(a) ", " or "];
+        let number = (0..1000u32).prop_map(|number| (number.to_string(), Vec::new()));
+        let selector = ("m[0-9]{1,2}", select(LABELS)).prop_map(|(name, labels)| name + labels).prop_map(|text| (text.clone(), vec![text]));
+        prop_oneof![1 => number, 2 => selector].prop_recursive(5, 32, 2, |inner| {
+            let call = (inner.clone(), select(CALLS)).prop_map(|((query, all), (open, close))| (format!("{open}{query}{close}"), all));
+            let operation = (inner.clone(), select(OPERATORS), inner)
+                .prop_map(|(left, operator, right)| (left.0 + operator + &right.0, [left.1, right.1].concat()));
+            prop_oneof![call, operation]
+        })
     }
 
-    fn made(numbers: &mut Numbers, depth: u32, expected: &mut Vec<String>) -> String {
-        match if depth == 0 { numbers.below(3) } else { numbers.below(8) } {
-            0 => numbers.below(1000).to_string(),
-            1 | 2 => {
-                let text = format!("m{}{}", numbers.below(100), ["", "{a=\"b) or c\"}", "{a!=\"\",b=~'x.*'}"][numbers.below(3)]);
-                expected.push(text.clone());
-                text
-            }
-            3 => format!("({})", made(numbers, depth - 1, expected)),
-            4 => format!("rate({}[5m:1m])", made(numbers, depth - 1, expected)),
-            5 => format!("sum by (pod) ({})", made(numbers, depth - 1, expected)),
-            _ => {
-                let left = made(numbers, depth - 1, expected);
-                let operator = [" + ", "-", " == bool ", " and on(a) ", " or "][numbers.below(5)];
-                format!("{left}{operator}{}", made(numbers, depth - 1, expected))
-            }
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_query_gives_the_selectors_that_it_was_made_of_and_no_part_of_one_panics((query, expected) in any_query(), cut: Index) {
+            prop_assert_eq!(texts(&query), Ok(expected));
+            let cut = cut.index(query.len() + 1);
+            let _either_way = (texts(&query[cut..]), texts(&query[..cut]));
         }
     }
 
     #[test]
-    fn any_query_gives_the_selectors_that_it_was_made_of_and_no_part_of_one_panics() {
-        let mut numbers = Numbers(7);
-        for _ in 0..2000 {
-            let mut expected = Vec::new();
-            let query = made(&mut numbers, 5, &mut expected);
-            assert_eq!(texts(&query), Ok(expected), "{query}");
-            let cut = numbers.below(query.len() + 1);
-            let _either_way = (texts(&query[cut..]), texts(&query[..cut]));
-        }
+    fn endless_nesting_is_refused() {
         assert!(texts(&"(".repeat(1_000_000)).is_err());
     }
 }

@@ -1,6 +1,12 @@
 //! YAML as Kubernetes reads it, with the place of each field.
 
 use super::*;
+use proptest::{
+    collection::vec,
+    prelude::*,
+    sample::{Index, select},
+    test_runner::RngSeed,
+};
 use serde_json::json;
 
 fn read_all(text: &str) -> Result<Read, YamlError> {
@@ -143,60 +149,49 @@ fn a_tab_in_the_indentation_is_named_with_its_line() {
     }
 }
 
-/// Numbers below a limit that look random and are the same each time.
-fn numbers() -> impl FnMut(usize) -> usize {
-    let mut state = 7_u64;
-    move |end| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(state >> 33).unwrap() % end
-    }
-}
-
-fn any_value(next: &mut impl FnMut(usize) -> usize, depth: usize) -> Value {
+fn any_value() -> impl Strategy<Value = Value> {
     const TEXTS: &[&str] =
         &["", "yes", "0400", "a: b", "- c", "*d", "{{ e }}", "#f", "g\nh\n", "\u{e9}\u{1f600}", "~", "\"i\\", "j/~k", "<<", "\tl"];
-    match next(if depth == 0 { 4 } else { 6 }) {
-        0 => Value::Null,
-        1 => json!(next(2) == 0),
-        2 => json!(next(1 << 30)),
-        3 => json!(TEXTS[next(TEXTS.len())]),
-        4 => (0..next(4)).map(|_| any_value(next, depth - 1)).collect(),
-        _ => (0..next(4)).map(|_| (TEXTS[next(TEXTS.len())].to_owned(), any_value(next, depth - 1))).collect(),
-    }
+    let scalar = prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        (0..1 << 30).prop_map(Value::from),
+        select(TEXTS).prop_map(Value::from)
+    ];
+    scalar.prop_recursive(4, 40, 4, |inner| {
+        prop_oneof![vec(inner.clone(), 0..4).prop_map(Value::Array), vec((select(TEXTS), inner), 0..4).prop_map(Value::from_iter)]
+    })
 }
 
-#[test]
-fn any_json_is_read_as_it_is_and_each_field_has_a_place() {
-    let mut next = numbers();
-    for _ in 0..500 {
-        let value = json!({ "a": any_value(&mut next, 4) });
-        let text = serde_json::to_string_pretty(&value).unwrap();
-        let document = one(&text);
-        assert_eq!(document.json, value, "{text}");
+const INTACT: &str = "a: &x\n- {b: 'c', \"d\": [1, ~]}\n- e: |2-\n    f\n  g: !!str 7\n---\n<<: *x\n? h\n: >\n i\n# j\n...\n";
+const PIECES: &[&str] =
+    &["\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ", "---\n", "%", "\r", "\u{feff}"];
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 5000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn any_json_is_read_as_it_is_and_each_field_has_a_place(value in any_value()) {
+        let value = json!({ "a": value });
+        let document = one(&serde_json::to_string_pretty(&value).unwrap());
+        prop_assert_eq!(&document.json, &value);
         for (pointer, place) in &document.places {
-            assert!(value.pointer(pointer).is_some() && place.line > 1, "{pointer} at {place}: {text}");
+            prop_assert!(value.pointer(pointer).is_some() && place.line > 1, "{pointer} at {place}");
         }
     }
-}
 
-#[test]
-fn damaged_text_is_read_or_refused_at_a_line_that_it_has() {
-    const TEXT: &str = "a: &x\n- {b: 'c', \"d\": [1, ~]}\n- e: |2-\n    f\n  g: !!str 7\n---\n<<: *x\n? h\n: >\n i\n# j\n...\n";
-    const PIECES: &[&str] =
-        &["\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ", "---\n", "%", "\r", "\u{feff}"];
-    let mut next = numbers();
-    for _ in 0..5000 {
-        let mut letters: Vec<String> = TEXT.chars().map(String::from).collect();
-        for _ in 0..=next(4) {
-            let at = next(letters.len());
-            let end = (at + next(6)).min(letters.len());
-            letters.splice(at..end, [PIECES[next(PIECES.len())].to_owned()]);
+    #[test]
+    fn damaged_text_is_read_or_refused_at_a_line_that_it_has(changes in vec((any::<Index>(), 0..6usize, select(PIECES)), 1..5)) {
+        let mut letters: Vec<String> = INTACT.chars().map(String::from).collect();
+        for (at, length, piece) in changes {
+            let at = at.index(letters.len());
+            letters.splice(at..(at + length).min(letters.len()), [piece.to_owned()]);
         }
         let text = letters.concat();
         if let Err(error) = read_all(&text) {
             // The end of a text is on the line after its last line break.
             let lines = text.split(['\n', '\r']).count() as u64;
-            assert!((1..=lines).contains(&error.place.line) && !error.words.is_empty(), "{text:?}: {error:?}");
+            prop_assert!((1..=lines).contains(&error.place.line) && !error.words.is_empty(), "{text:?}: {error:?}");
         }
     }
 }

@@ -3,6 +3,7 @@ use crate::manifest::{
     Container, ManifestSet, Workload,
     roles::{disk::Written, mounted::File},
 };
+use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 use rstest::rstest;
 
 const POD: &str = "{ apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }";
@@ -147,15 +148,10 @@ fn no_script_makes_it_stumble() {
         "/run.sh ",
         "$CLUSTER",
     ];
-    let mut state = 20_261_222_u64;
-    let mut next = |below: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(state >> 33).unwrap_or_default() % below
-    };
-    for _ in 0..3000 {
-        let script: String = (0..next(40)).map(|_| PIECES[next(PIECES.len())]).collect();
-        let _ = read(&script, false);
-    }
+    let config = ProptestConfig { cases: 3000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+    proptest!(config, |(pieces in vec(select(PIECES), 0..40))| {
+        let _ = read(&pieces.concat(), false);
+    });
     let doubled = "A=x\n".to_owned() + &"A=$A$A\ncat /c /c > /d; cat /d /d > /c\n".repeat(100) + "redis-server \"$A\"";
     let circle = "f() { sh -c \"$0\"; }; ".repeat(50) + ". /run.sh; ";
     for script in [

@@ -115,6 +115,7 @@ fn arguments(text: &str) -> &str {
 mod tests {
     use super::*;
     use crate::manifest::Roles;
+    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
     #[rstest::rstest]
     #[case::a_command(json!({ "command": ["redis-server"] }), json!({ "command": ["redis-server", "--appendonly", "yes"] }))]
@@ -135,7 +136,7 @@ mod tests {
     }
 
     /// `@` marks where options belong.
-    const LINES: [&str; 10] = [
+    const LINES: &[&str] = &[
         "# redis-server starts läter",
         "echo \"starting redis-server now\"",
         "redis-cli -h redis-server ping",
@@ -148,16 +149,14 @@ mod tests {
         "cd /data && redis-server 'ä\\'@ # comment",
     ];
 
-    #[test]
-    fn options_go_to_every_start_of_redis_in_any_script_and_nowhere_else() {
-        for mut seed in 0..500_usize {
-            let line = |_| {
-                seed = seed.wrapping_mul(1_103_515_245).wrapping_add(12_345);
-                LINES[(seed >> 16) % LINES.len()]
-            };
-            let marked = (0..3).map(line).collect::<Vec<_>>().join("\n");
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 500, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn options_go_to_every_start_of_redis_in_any_script_and_nowhere_else(lines in vec(select(LINES), 1..5)) {
+            let marked = lines.join("\n");
             let expected = marked.contains('@').then(|| marked.replace('@', " --save ''"));
-            assert_eq!(with_options(&marked.replace('@', ""), Program::Redis, &["--save", ""]), expected);
+            prop_assert_eq!(with_options(&marked.replace('@', ""), Program::Redis, &["--save", ""]), expected);
         }
     }
 }

@@ -1,7 +1,8 @@
 use super::*;
 use crate::manifest::{ManifestSet, kinds::is_cluster_scoped, renderer};
+use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 use rstest::rstest;
-use std::path::Path;
+use std::{cell::Cell, path::Path};
 
 const RUN: &str = "20261127-131214-121f";
 
@@ -210,20 +211,16 @@ fn any_text_comes_back_as_it_was() {
     const PIECES: &[&str] =
         &["mcp", "mcp-dev", "svc", "default", "kube-system", "x", "-", ".", ".svc", ".mcp", ".mcp-dev.svc", ":", "é", "_"];
     let names = names();
-    let (mut state, mut changed) = (7_u64, 0);
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(state >> 33).unwrap()
-    };
-    for _ in 0..5_000 {
-        let text: String = (0..next() % 12).map(|_| PIECES[next() % PIECES.len()]).collect();
-        let map = with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text }));
-        let outgoing = sent(&names, &map);
-        assert_eq!(outgoing.rewritten.is_empty(), outgoing.object["data"]["a"] == text.as_str(), "{text}");
-        changed += usize::from(!outgoing.rewritten.is_empty());
-        assert_eq!(names.words(&text), text);
-    }
-    assert!(changed > 500, "{changed}");
+    let changed = Cell::new(0);
+    let config = ProptestConfig { cases: 5000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+    proptest!(config, |(pieces in vec(select(PIECES), 0..12))| {
+        let text = pieces.concat();
+        let outgoing = sent(&names, &with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text })));
+        prop_assert_eq!(outgoing.rewritten.is_empty(), outgoing.object["data"]["a"] == text.as_str());
+        changed.update(|count| count + usize::from(!outgoing.rewritten.is_empty()));
+        prop_assert_eq!(names.words(&text), text);
+    });
+    assert!(changed.get() > 500, "{changed:?}");
 }
 
 #[test]
