@@ -1,10 +1,10 @@
 # redis-conformance with all the programs that it runs. Pods are namespaces inside the container, which Docker allows with --privileged:
 #
-#   docker run --rm --privileged -v "$PWD:/work" ghcr.io/OWNER/redis-conformance verify k8s
+#   docker run --rm --privileged -v "$PWD:/work" redis-conformance verify k8s
 #
 # The build context is a folder that holds the program, built for the glibc of Debian 13 or older:
 #
-#   cargo build --profile dist && docker build --file Dockerfile target/dist
+#   cargo build --profile dist && docker build --tag redis-conformance --file Dockerfile target/dist
 FROM golang:1-trixie AS helm
 RUN CGO_ENABLED=0 go install helm.sh/helm/v4/cmd/helm@v4.2.0
 

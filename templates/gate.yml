@@ -10,8 +10,8 @@ spec:
       description: Further arguments of `redis-conformance gate`, such as --strict.
       default: ""
     image:
-      description: The image of a release.
-      default: ghcr.io/OWNER/redis-conformance:0.1.0
+      description: An image built from the Dockerfile. By default from your project's container registry.
+      default: $CI_REGISTRY_IMAGE/redis-conformance:0.1.0
 ---
 redis-conformance:
   stage: $[[ inputs.stage ]]

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 use tempfile::TempDir;
+use tokio_rustls::rustls;
 
 const UNKNOWN: &str = "404 x\r\n";
 const LOGIN: &str = "401 x\r\nWWW-Authenticate: Basic realm=\"x\"\r\n";
@@ -138,6 +139,39 @@ fn an_image_that_cannot_be_had_leaves_the_verdict_open_and_says_why_once(#[case]
     assert_eq!(code, Some(4), "{report}{told}");
     assert_eq!(report.matches(expected).count(), 1, "{report}{told}");
     assert_eq!((kept(folder.path(), "partial"), kept(folder.path(), "references")), (0, 0));
+}
+
+/// A server with a self-signed certificate, which answers nothing. Returns its port.
+fn untrusted_server() -> u16 {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+    let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().expect("TLS").with_no_client_auth();
+    let config = Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _refused = rustls::ServerConnection::new(Arc::clone(&config)).expect("a connection").complete_io(&mut stream);
+        }
+    });
+    port
+}
+
+#[rstest]
+#[case::outage(1, 0, "runs in its place")]
+#[case::untrusted_certificate(untrusted_server(), 4, "`registries.authorities`")]
+fn a_stand_in_replaces_an_image_only_during_an_outage(#[case] port: u16, #[case] code: i32, #[case] expected: &str) {
+    let folder = folder_with_pod("redis:7");
+    let config = format!("registries: {{mirrors: {{docker.io: 'https://127.0.0.1:{port}'}}}}");
+    fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
+    let arguments = ["verify", "pod.yaml", "--event", "container-killed"];
+    let output = program(folder.path(), &arguments)
+        .env("DOCKER_HOST", format!("unix://{}/no-docker", folder.path().display()))
+        .output()
+        .expect("the program");
+    let report = text(&output.stdout) + &text(&output.stderr);
+    assert!(output.status.code() == Some(code) && report.contains(expected), "{report}");
 }
 
 #[test]

@@ -104,13 +104,11 @@ impl DockerError {
 }
 
 fn remedy_for_image(name: &str) -> String {
-    // Known where a release is built.
-    let repository = option_env!("GITHUB_REPOSITORY").map_or_else(|| "OWNER/redis-conformance".to_owned(), str::to_lowercase);
-    let published = format!("ghcr.io/{repository}:{}", env!("CARGO_PKG_VERSION"));
-    format!(
-        "Get it: docker pull {published} && docker tag {published} {name}\n\
-         Or make it from the programs of this machine: redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load --input node.tar"
-    )
+    let make = format!("redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load --input node.tar");
+    // Only a release knows its repository and has a published image.
+    let Some(repository) = option_env!("GITHUB_REPOSITORY") else { return format!("Make it from the programs of this machine: {make}") };
+    let published = format!("ghcr.io/{}:{}", repository.to_lowercase(), env!("CARGO_PKG_VERSION"));
+    format!("Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the programs of this machine: {make}")
 }
 
 /// The image is missing.

@@ -22,9 +22,8 @@ const REMEDY: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 /// Gives the server's files to `redis` where it could not use them, and tells whether the server is to become `redis`.
 pub(super) fn prepare(arguments: &[OsString]) -> io::Result<bool> {
     let Some((program, rest)) = arguments.split_first() else { return Ok(false) };
-    let program = Path::new(program).strip_prefix("/usr/local/bin").map_or(program.as_os_str(), Path::as_os_str);
-    let sentinel = program == "redis-sentinel" || program == "redis-server" && rest.iter().any(|argument| argument == "--sentinel");
-    let drops = (sentinel || program == "redis-server") && !is_set("SKIP_DROP_PRIVS") && getuid().is_root() && has_users() && may_drop()?;
+    let Some(sentinel) = starts_sentinel(Path::new(program), rest) else { return Ok(false) };
+    let drops = !is_set("SKIP_DROP_PRIVS") && getuid().is_root() && has_users() && may_drop()?;
     if !drops || is_set("SKIP_FIX_PERMS") {
         return Ok(drops);
     }
@@ -36,6 +35,15 @@ pub(super) fn prepare(arguments: &[OsString]) -> io::Result<bool> {
         give_configuration(Path::new(file), group, if sentinel { READ | WRITE } else { READ })?;
     }
     Ok(true)
+}
+
+/// Whether the command starts a Sentinel or a Redis; `None` for any other program.
+fn starts_sentinel(program: &Path, arguments: &[OsString]) -> Option<bool> {
+    match program.strip_prefix("/usr/local/bin").unwrap_or(program).to_str()? {
+        "redis-sentinel" => Some(true),
+        "redis-server" => Some(arguments.iter().any(|argument| argument == "--sentinel")),
+        _ => None,
+    }
 }
 
 fn is_set(variable: &str) -> bool {
@@ -113,6 +121,16 @@ fn granted(metadata: &Metadata, group: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[rstest::rstest]
+    #[case("redis-server", "a.conf", Some(false))]
+    #[case("/usr/local/bin/redis-server", "a.conf", Some(false))]
+    #[case("/usr/local/bin/redis-server", "--sentinel", Some(true))]
+    #[case("/usr/local/bin/redis-sentinel", "a.conf", Some(true))]
+    #[case("/opt/redis-server", "a.conf", None)]
+    fn a_server_is_known_by_its_name_or_its_path(#[case] program: &str, #[case] argument: &str, #[case] expected: Option<bool>) {
+        assert_eq!(starts_sentinel(Path::new(program), &[argument.into()]), expected);
+    }
 
     #[test]
     fn files_of_others_keep_their_owner_and_mode() -> io::Result<()> {
