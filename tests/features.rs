@@ -130,18 +130,33 @@ fn a_redis_that_is_too_old_breaks_the_promise_about_its_version_and_no_other() {
 }
 
 #[test]
+fn a_guarantee_of_the_next_version_fails_on_any_distribution() {
+    let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
+    let (folder, (major, minor)) = (tempfile::tempdir().expect("a folder"), version_in_path());
+    let rule = |id: &str, minor: u32| {
+        let steps = format!("Given Redis runs from the manifests\nThen every Redis has version \"{major}.{minor}\" or later");
+        format!("@{id}\nRule: Redis is {major}.{minor} or later\nScenario: each Redis says its version\n{steps}\n")
+    };
+    std::fs::write(folder.path().join("a.feature"), format!("Feature: Versions\n{}{}", rule("V-1", minor), rule("V-2", minor + 1)))
+        .expect("written");
+    let system = format!("{{manifests: '{}/k8s/mcp/base', features: a.feature}}", env!("CARGO_MANIFEST_DIR"));
+    let config = folder.path().join("redis-conformance.yaml");
+    std::fs::write(&config, format!("images: {{'redis:7-alpine': redis-server}}\nsystems: {{versions: {system}}}\n")).expect("written");
+    let (code, report) = run(&["verify", "versions", "--config", config.to_str().expect("a path in UTF-8")]);
+    let outcomes = report::outcomes(&report);
+    let ((same, _), (newer, words)) = (&outcomes["V-1"][0], &outcomes["V-2"][0]);
+    assert_eq!((code, same.as_str(), newer.as_str()), (Some(1), "passed", "failed"), "{outcomes:?}");
+    assert!(words.contains(&format!("is Redis {major}.{minor}")), "{words}");
+}
+
+#[test]
 fn no_mutant_survives() {
     let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
     // That everything holds unchanged is what the first test says.
     let (code, report) = run(&["mutate", "--baseline", "skip"]);
     let mutants = report["mutants"].as_array().expect("mutants");
-    assert!(mutants.len() > 40, "only {} mutants were tried", mutants.len());
-    for mutant in mutants {
-        let fate = mutant["fate"].as_str();
-        assert!(matches!(fate, Some("killed" | "undecided")), "{} of {}: {mutant}", mutant["mutant"], mutant["guarantee"]);
-    }
-    // What the machine cannot do leaves a few undecided; most must have been killed, or nothing is proved.
-    let killed = mutants.iter().filter(|mutant| mutant["fate"] == "killed").count();
-    assert!(killed * 4 >= mutants.len() * 3, "only {killed} of {} mutants were killed", mutants.len());
+    assert_eq!(mutants.len(), redis_conformance::mutants::all().count());
+    let others: Vec<_> = mutants.iter().filter(|mutant| mutant["fate"] != "killed").collect();
+    assert!(others.is_empty(), "{others:#?}");
     assert_eq!(code, Some(0));
 }
