@@ -110,6 +110,8 @@ const NOT_PROMOTED: SymptomKind = SymptomKind::NotPromoted { fault: 0 };
 #[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH"]}))]
 #[case("cause-unknown", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH", "Finished with success"]}))]
 #[case("replica-cannot-connect", problem(Kind::ReplicaNotSynced), json!({"REDIS/state/redis/follows": "a"}))]
+#[case("replica-follows-old-master", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s",
+    "/after/view/members/1/state": {"redis": {"follows": "c"}}}))]
 #[case("no-master", problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}))]
 #[case("too-few-replicas-to-write", problem(Kind::RefusesWrites), json!({"REDIS/state/redis/refuses": "NOREPLICAS"}))]
 #[case("sentinel-cannot-log-in", problem(Kind::SentinelWithoutMaster), json!({"MONITOR/run_id": ""}))]
@@ -152,4 +154,16 @@ fn consequences_fold_into_their_cause_with_the_worst_severity() {
 fn the_fix_for_overlapping_pods_depends_on_the_event(#[case] event: &str, #[case] fix: &str) {
     let found = findings(PASSWORD, &json!({"/event": event, "/logs/0/lines": saved_at(6)}), &[LOST]);
     assert!(found[0].fix.as_ref().unwrap().text.contains(fix), "{found:?}");
+}
+
+#[rstest]
+#[case::of_the_other_pod("claim data-b", false)]
+#[case::of_another_template("claim store-b", true)]
+fn a_claim_is_new_only_if_its_name_changed(#[case] claim: &str, #[case] is_new: bool) {
+    let changes = json!({
+        "/event": "upgrade", "/shards/0/persistence/source": "claim data-a",
+        "/upgrade": {"shards": [{"pod": "b", "persistence": {"storage": "claim", "snapshots": true, "source": claim}}]},
+    });
+    let found = findings(PASSWORD, &changes, &[LOST]);
+    assert_eq!(ids(&found).contains(&"volume-replaced"), is_new, "{found:?}");
 }

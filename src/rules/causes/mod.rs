@@ -54,6 +54,7 @@ mod readiness_probe_fails;
 mod ready_while_loading;
 mod replica_cannot_connect;
 mod replica_cannot_log_in;
+mod replica_follows_old_master;
 mod replicas_on_one_node;
 mod rollback_loses_data;
 mod rollout_waits_for_volume;
@@ -123,6 +124,7 @@ pub(super) const RULES: &[Rule] = &[
     cluster_stale_addresses::RULE,
     replica_cannot_log_in::RULE,
     replica_cannot_connect::RULE,
+    replica_follows_old_master::RULE,
     sentinel_quorum_unreachable::RULE,
     sentinel_counts_dead_peers::RULE,
     sentinel_cannot_log_in::RULE,

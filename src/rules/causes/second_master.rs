@@ -41,7 +41,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     (is_fixed && !asks()).then(|| facts.warn(why).at(facts.mention(server, &["replicaof", "slaveof"])))
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, sentinel) = (&facts.redis.server, *facts.sentinels().first()?);
     let (name, theirs, port) = (&sentinel.monitors.first()?.name, &sentinel.server, server.port);
     let pods: Option<Vec<String>> = (0..theirs.replicas?).map(|ordinal| facts.pod_name(theirs, ordinal)).collect();

@@ -16,7 +16,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (source, server) = (old.persistence.source.as_ref()?, context.new_server());
     let (before, workload) = (&context.member()?.workload, context.facts.workload(server)?);
     let is_moved = source.starts_with("claim ") && !before.contains(&format!(" {}/", server.id.workload.namespace));
-    if new.persistence.source.as_ref() == Some(source) && !is_moved {
+    // Another pod of the same StatefulSet has a claim of its own, which is not new.
+    let is_same =
+        |other: &String| other == source || *before == server.id.workload.to_string() && other.replace(&new.pod, &old.pod) == *source;
+    if new.persistence.source.as_ref().is_some_and(is_same) && !is_moved {
         return None;
     }
     let name = new.persistence.volume.as_deref().unwrap_or_default();

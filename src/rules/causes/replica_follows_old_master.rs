@@ -1,0 +1,28 @@
+//! A replica follows the first master, which has become a replica itself.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::view::ProblemKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "replica-follows-old-master",
+    explanation: "A pod with a fixed `replicaof` follows the first master after a failover too. Sentinels learn only of the current \
+        master's own replicas, so they can neither correct nor promote it.",
+    fix: "At each start, follow the current master: ask the Sentinels for it.",
+    confirm,
+    repair: Some(super::second_master::repair),
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::SentinelWithoutPeers])?;
+    let view = context.view();
+    let (member, old) = view.replicas().find_map(|(member, redis)| {
+        let (old, _) = view.replicas().find(|(other, _)| redis.follows.as_ref().is_some_and(|host| other.is_at(host)))?;
+        Some((member, old))
+    })?;
+    let server = context.facts.server_of(member);
+    let why = format!("{} follows {}, which is a replica itself, so the Sentinels do not know it", member.pod, old.pod);
+    Some(Explanation::new(server, why).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view))
+}
