@@ -139,9 +139,9 @@ fn a_guarantee_of_the_next_version_fails_on_any_distribution() {
     };
     std::fs::write(folder.path().join("a.feature"), format!("Feature: Versions\n{}{}", rule("V-1", minor), rule("V-2", minor + 1)))
         .expect("written");
-    let system = format!("{{manifests: '{}/k8s/mcp/base', features: a.feature}}", env!("CARGO_MANIFEST_DIR"));
+    let system = format!("{{manifests: '{}/k8s/aikernel', features: a.feature}}", env!("CARGO_MANIFEST_DIR"));
     let config = folder.path().join("redis-conformance.yaml");
-    std::fs::write(&config, format!("images: {{'redis:7-alpine': redis-server}}\nsystems: {{versions: {system}}}\n")).expect("written");
+    std::fs::write(&config, format!("images: {{'redis:8.2-alpine': redis-server}}\nsystems: {{versions: {system}}}\n")).expect("written");
     let (code, report) = run(&["verify", "versions", "--config", config.to_str().expect("a path in UTF-8")]);
     let outcomes = report::outcomes(&report);
     let ((same, _), (newer, words)) = (&outcomes["V-1"][0], &outcomes["V-2"][0]);
