@@ -116,7 +116,7 @@ fn a_waiver_passes_and_every_format_has_its_reason() {
     let folder = folder(&REDIS.replace("/data}", "/var/lib/redis}"));
     fs::write(folder.path().join("redis-conformance.yaml"), "accept: [{finding: data-on-no-volume, reason: only a cache}]")
         .expect("written");
-    for format in ["text", "json", "junit", "github", "gitlab", "sarif"] {
+    for format in ["text", "json", "junit", "html", "github", "gitlab", "sarif"] {
         let (exit, report, _) = run(folder.path(), &format!("check redis.yaml --format {format}"));
         assert!(exit == 0 && report.contains("data-on-no-volume") && report.contains("only a cache"), "{report}");
     }

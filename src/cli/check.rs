@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     config::Config,
-    evidence::excerpt,
-    manifest::{ManifestError, ManifestSet, Roles, STANDARD_INPUT, Untested, normal},
+    evidence::Excerpts,
+    manifest::{ManifestError, ManifestSet, STANDARD_INPUT, Untested, normal},
     redact::Redactor,
     report::{PREDICTED_FORMATS, Predicted, Style},
     rules,
@@ -50,7 +50,7 @@ pub(super) struct Check {
     #[arg(long)]
     strict: bool,
 
-    /// Also write a report to a file, such as sarif=check.sarif. Formats: text, json, junit, github, gitlab, sarif. Can be repeated.
+    /// Also write a report to a file, such as sarif=check.sarif. Formats: text, json, junit, html, github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(PREDICTED_FORMATS, "sarif=check.sarif"))]
     reports: Vec<ReportFile<Predicted>>,
 
@@ -83,8 +83,15 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
     let (system, redactor) = (path.display().to_string(), Redactor::default());
     let findings = match Box::pin(ManifestSet::load_with_releases(if system == "-" { Path::new(STANDARD_INPUT) } else { path })).await {
         Ok((set, releases)) => {
-            let roles = Roles::of(&set);
-            let mut findings = rules::check(&set, &roles);
+            let mut findings = Vec::new();
+            for (set, roles) in set.into_namespaces() {
+                let own = rules::check(&set, &roles);
+                if !own.is_empty() || !releases.untested.is_empty() {
+                    redactor.objects(set.relevant(&roles).set.objects.iter().map(|object| &object.json));
+                }
+                predicted.redis += roles.redis.len();
+                findings.extend(own);
+            }
             findings.extend(releases.untested.iter().map(|Untested { subject, place, reason, .. }| Finding {
                 id: "not-tested".into(),
                 severity: Severity::Untested,
@@ -92,9 +99,7 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
             }));
             if !findings.is_empty() {
                 releases.teach_secrets(&redactor);
-                redactor.objects(set.relevant(&roles).set.objects.iter().map(|object| &object.json));
             }
-            predicted.redis += roles.redis.len();
             findings
         }
         Err(error @ ManifestError::Missing { .. }) => return Err(Problem::usage(error)),
@@ -103,6 +108,7 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
         }
         Err(error) => return Err(anyhow::Error::new(error).into()),
     };
+    let mut excerpts = Excerpts::default();
     for mut finding in findings {
         let file = finding.place.as_ref().map_or_else(|| normal(path), |place| normal(&place.file));
         let mut waivers = config.accept.iter().filter(|entry| entry.path.as_ref().is_none_or(|below| file.starts_with(normal(below))));
@@ -110,7 +116,7 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
             (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
         }
         (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);
-        let line = finding.place.as_ref().and_then(|place| excerpt(place, &redactor));
+        let line = finding.place.as_ref().and_then(|place| excerpts.read(place, &redactor));
         predicted.findings.push(Reported::new(finding, &system, line));
     }
     Ok(())

@@ -1,21 +1,30 @@
 //! Reads the source line of a finding and removes its secrets.
 
 use crate::{manifest::Place, redact::Redactor};
-use std::fs;
+use std::{collections::HashMap, fs, path::PathBuf, sync::Arc};
 
 /// Lines above that can mark a value as a password: `- auth-pass`, `- mymaster`.
 const CONTEXT: usize = 3;
 /// A longer line is generated, and of no use to a reader.
 const LONGEST: usize = 2000;
 
-/// `None` if the line cannot be read or is part of a Secret, whose values YAML can fold beyond recognition.
-pub(crate) fn read(place: &Place, redactor: &Redactor) -> Option<String> {
-    // Reading a pipe a second time would block.
-    let index = usize::try_from(place.line).ok()?.checked_sub(1).filter(|_| place.file.is_file())?;
-    let text = fs::read_to_string(&*place.file).ok()?;
-    let lines: Vec<&str> = text.lines().collect();
+/// Reads each file once.
+#[derive(Default)]
+pub(crate) struct Excerpts(HashMap<Arc<PathBuf>, Vec<String>>);
+
+impl Excerpts {
+    /// `None` if the line cannot be read or is part of a Secret, whose values YAML can fold beyond recognition.
+    pub(crate) fn read(&mut self, place: &Place, redactor: &Redactor) -> Option<String> {
+        // Reading a pipe a second time would block.
+        let index = usize::try_from(place.line).ok()?.checked_sub(1).filter(|_| place.file.is_file())?;
+        let read = || fs::read_to_string(&*place.file).unwrap_or_default().lines().map(str::to_owned).collect();
+        line(self.0.entry(Arc::clone(&place.file)).or_insert_with(read), index, redactor)
+    }
+}
+
+fn line(lines: &[String], index: usize, redactor: &Redactor) -> Option<String> {
     lines.get(index).filter(|line| !line.trim().is_empty() && line.len() <= LONGEST)?;
-    let in_document = |line: &&&str| !line.starts_with("---");
+    let in_document = |line: &&String| !line.starts_with("---");
     let mut document = lines[..index].iter().rev().take_while(in_document).chain(lines[index..].iter().take_while(in_document));
     if document.any(|line| line.replace([' ', '"', '\''], "").contains("kind:Secret")) {
         return None;
@@ -44,6 +53,6 @@ mod tests {
         fs::write(&file, text).expect("written");
         let redactor = Redactor::default();
         redactor.secret(b"hunter22");
-        assert_eq!(read(&Place { line, ..Place::of_file(&file) }, &redactor).as_deref(), expected);
+        assert_eq!(Excerpts::default().read(&Place { line, ..Place::of_file(&file) }, &redactor).as_deref(), expected);
     }
 }

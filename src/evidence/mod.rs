@@ -12,7 +12,7 @@ mod writer;
 pub use crate::redact::{REDACTED, Redactor};
 pub use clock::{Clock, run_id};
 pub use diagnose::diagnose;
-pub(crate) use excerpt::read as excerpt;
+pub(crate) use excerpt::Excerpts;
 pub use folder::Evidence;
 pub use recorded::Recorded;
 pub use slug::slug;

@@ -1,6 +1,6 @@
 //! The folder of a run: checked before anything starts, locked while it runs, and old ones removed.
 
-use super::{Clock, Evidence, EvidenceError, excerpt, slug};
+use super::{Clock, Evidence, EvidenceError, Excerpts, slug};
 use crate::{
     redact::Redactor,
     verdict::{Outcome, ScenarioResult},
@@ -176,7 +176,8 @@ pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     if let Some(survival) = &mut result.survival {
         let causes = survival.causes.iter_mut().map(|cause| &mut cause.text);
         let details = &mut survival.details;
-        details.excerpts = places.iter().filter_map(|place| Some((place.to_string(), excerpt(place, redactor)?))).collect();
+        let mut excerpts = Excerpts::default();
+        details.excerpts = places.iter().filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?))).collect();
         let findings = details.findings.iter_mut().flat_map(|finding| {
             finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
         });

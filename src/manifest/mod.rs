@@ -19,6 +19,7 @@ pub mod kinds;
 mod kustomization;
 mod kustomize;
 mod load;
+mod namespaces;
 mod object;
 mod objects;
 mod origin;

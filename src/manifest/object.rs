@@ -22,13 +22,13 @@ impl Object {
     /// `Deployment`; empty where it has none.
     #[must_use]
     pub fn kind(&self) -> &str {
-        self.str_at("/kind").unwrap_or_default()
+        self.json["kind"].as_str().unwrap_or_default()
     }
 
     /// `apps/v1`; empty where it has none.
     #[must_use]
     pub fn api_version(&self) -> &str {
-        self.str_at("/apiVersion").unwrap_or_default()
+        self.json["apiVersion"].as_str().unwrap_or_default()
     }
 
     /// `apps`; empty for the core group.
@@ -40,13 +40,13 @@ impl Object {
     /// `metadata.name`; empty where it has none.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.str_at("/metadata/name").unwrap_or_default()
+        self.json["metadata"]["name"].as_str().unwrap_or_default()
     }
 
     /// `metadata.namespace`; empty where it has none.
     #[must_use]
     pub fn namespace(&self) -> &str {
-        self.str_at("/metadata/namespace").unwrap_or_default()
+        self.json["metadata"]["namespace"].as_str().unwrap_or_default()
     }
 
     /// The value at a JSON pointer.

@@ -1,6 +1,6 @@
 //! The reports of `check`.
 
-use super::{Format, Style, diagnostic, findings, json, junit, style::plural};
+use super::{Format, Style, diagnostic, findings, html, json, junit, style::plural};
 use crate::verdict::{Ending, Exit, Reported, finding::Severity};
 
 /// What the rules predict for some manifests.
@@ -37,6 +37,7 @@ pub(crate) const PREDICTED_FORMATS: &[Format<Predicted>] = &[
     Format { name: "text", render: text },
     Format { name: "json", render: as_json },
     Format { name: "junit", render: junit::predicted },
+    Format { name: "html", render: html::predicted },
     Format { name: "github", render: |predicted, _| findings::github(&findings::of_predicted(predicted)) },
     Format { name: "gitlab", render: |predicted, _| findings::gitlab(&findings::of_predicted(predicted)) },
     Format { name: "sarif", render: |predicted, _| findings::sarif(&findings::of_predicted(predicted)) },

@@ -252,8 +252,8 @@ impl Search<'_> {
     /// Rolls the change out over data, and returns what makes that unsafe.
     async fn migration(&self, old: &Path, new: &Path, failure: &Reported) -> Result<Vec<String>, Problem> {
         env::set_current_dir(old).context("the copy cannot be entered")?;
-        // Manifests that cannot be read have no data. The others are rendered here, with their own values.
-        let Ok(set) = ManifestSet::load(&self.manifests).await else { return Ok(Vec::new()) };
+        // The old manifests are rendered here, with their own values.
+        let set = ManifestSet::load(&self.manifests).await.context("the old manifests cannot be read again")?;
         let rendered = self.scratch.join("old.yaml");
         std::fs::write(&rendered, set.to_yaml()?).context("the old manifests cannot be written")?;
         let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&rendered).display()), self.manifests.display().to_string()];

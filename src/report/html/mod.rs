@@ -5,14 +5,14 @@ mod picture;
 mod svg;
 
 use super::{
-    Run, Style,
+    Predicted, Run, Style,
     causes::{Reason, reasons},
     caveats, diagnostic,
     style::{Paint, first_large, harmless, plural, seconds},
     survival,
     terminal::{common_notes, documents, nearby, paint_of},
 };
-use crate::verdict::{Guarantee, Outcome, ScenarioResult, Standing};
+use crate::verdict::{Ending, Guarantee, Outcome, Reported, ScenarioResult, Standing};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub(super) use picture::told as seen;
 use std::{collections::BTreeSet, time::Duration};
@@ -36,6 +36,39 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     let (common, reasons) = (common_notes(&guarantees), reasons(&guarantees));
     let (ending, counts) = (run.exit(), run.verdict.counts());
     let page = Page { run, common: &common, reasons: &reasons, shown: telling(run) };
+    let body = html! {
+        (svg::patterns())
+        header {
+            h1 { span class=(class(paint_of(ending.exit))) { (first_large(ending.reason.trim_start_matches("--require: "))) } }
+            p.quiet {
+                (ending.exit) " (exit " (ending.exit.code()) "): " (plural(counts.guarantees, "guarantee")) " in " (plural(counts.scenarios, "scenario")) " on target " (run.target)
+                ", " (run.started.replace('T', " ").split('.').next().unwrap_or_default()) " UTC, in " (seconds(run.took))
+            }
+            (wrong(&reasons))
+        }
+        main {
+            (survivals(run))
+            (faults(&page))
+            @for document in documents(&guarantees) { (section(&page, document)) }
+            (caveats(&guarantees))
+            (untried(&reasons))
+        }
+        footer { (repeated(run)) (versions(run, &common)) }
+    };
+    with_head(&ending, &body)
+}
+
+/// Writes the page of `check`.
+pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
+    let ending = predicted.exit();
+    let body = html! {
+        header { h1 { span class=(class(paint_of(ending.exit))) { (first_large(&ending.reason)) } } }
+        main { (list(&predicted.findings)) }
+    };
+    with_head(&ending, &body)
+}
+
+fn with_head(ending: &Ending, body: &Markup) -> String {
     let html = html! {
         (DOCTYPE)
         html lang="en" {
@@ -46,25 +79,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
                 title { (ending.exit) ": " (ending.reason) }
                 style { (PreEscaped(include_str!("style.css"))) }
             }
-            body {
-                (svg::patterns())
-                header {
-                    h1 { span class=(class(paint_of(ending.exit))) { (first_large(ending.reason.trim_start_matches("--require: "))) } }
-                    p.quiet {
-                        (ending.exit) " (exit " (ending.exit.code()) "): " (plural(counts.guarantees, "guarantee")) " in " (plural(counts.scenarios, "scenario")) " on target " (run.target)
-                        ", " (run.started.replace('T', " ").split('.').next().unwrap_or_default()) " UTC, in " (seconds(run.took))
-                    }
-                    (wrong(&reasons))
-                }
-                main {
-                    (survivals(run))
-                    (faults(&page))
-                    @for document in documents(&guarantees) { (section(&page, document)) }
-                    (caveats(&guarantees))
-                    (untried(&reasons))
-                }
-                footer { (repeated(run)) (versions(run, &common)) }
-            }
+            body { (body) }
         }
     };
     in_lines(&harmless(&html.into_string()))
@@ -228,6 +243,12 @@ fn survivals(run: &Run) -> Markup {
                 @if let Some(events) = survival::not_run(run) { p.quiet { (events) } }
             }
         }
+        (list(&findings))
+    }
+}
+
+fn list(findings: &[Reported]) -> Markup {
+    html! {
         @if !findings.is_empty() {
             section {
                 h2 { "Findings" }
