@@ -203,8 +203,8 @@ impl Runner {
             let text = format!("{} {}", step.keyword.trim(), step.value);
             let function = match steps.find(step) {
                 Ok(Some((function, _, _, context))) => Ok((*function, context)),
-                Ok(None) => Err("no function stands behind this phrase; `redis-conformance steps` lists those that there are".to_owned()),
-                Err(ambiguous) => Err(format!("several functions stand behind this phrase: {ambiguous}")),
+                Ok(None) => Err("this step is undefined; `redis-conformance steps` lists all steps".to_owned()),
+                Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
             };
             let (function, context) = match function {
                 Ok(found) => found,

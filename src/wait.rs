@@ -17,7 +17,7 @@ pub enum Look<T> {
 
 /// The condition did not come true in time.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("waited {} for {what}; last saw: {last}", seconds(.waited))]
+#[error("waited {} for {what}; last result: {last}", seconds(.waited))]
 pub struct TimedOut {
     /// The condition.
     pub what: String,

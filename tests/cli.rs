@@ -70,7 +70,7 @@ fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
 #[case::unknown_mutant(&["mutate", "mcp", "--mutant", "claim-of-2gi"], "did you mean claim-of-1gi")]
 #[case::config_missing(&["verify", "mcp", "--config", "no/such.yaml"], "no/such.yaml cannot be read")]
 #[case::image_without_output(&["image", "redis:7"], "--output <FILE>")]
-#[case::unknown_phrase(&["steps", "unicorn"], "no phrase contains \"unicorn\"")]
+#[case::unknown_phrase(&["steps", "unicorn"], "no step contains \"unicorn\"")]
 #[case::color(&["doctor", "--color", "sometimes"], "--color")]
 fn wrong_usage_is_told_with_what_to_do(#[case] arguments: &[&str], #[case] expected: &str) {
     let output = run(arguments);

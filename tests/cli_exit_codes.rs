@@ -7,7 +7,7 @@ use redis_conformance::verdict::Exit;
 #[test]
 fn the_page_of_exit_codes_is_current() {
     let mut page = String::from(
-        "<!-- Made from src/verdict/exit.rs; run UPDATE=1 cargo test --test cli_exit_codes to make it anew. -->\n\
+        "<!-- Made from src/verdict/exit.rs; run UPDATE=1 cargo test --test cli_exit_codes to update it. -->\n\
          # Exit codes\n\n\
          | code | name | meaning |\n\
          |---:|---|---|\n",

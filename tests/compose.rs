@@ -79,7 +79,7 @@ async fn a_service_becomes_a_deployment_with_its_volumes_and_names() {
     let line = |field: &str| cache.place_of(&format!("/spec/template/spec/{field}")).line;
     assert_eq!((line("containers/0/image"), line("containers/0/args/1"), line("volumes/1")), (3, 5, 10));
     let remarks: Vec<String> = set.remarks.iter().map(|(place, words)| format!("{}: {words}", place.line)).collect();
-    assert!(remarks.contains(&"14: `sysctls` of cache is not carried out".to_owned()), "{remarks:?}");
+    assert!(remarks.contains(&"14: `sysctls` of cache is ignored".to_owned()), "{remarks:?}");
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ pub(super) struct Demo {
     #[command(flatten)]
     pub(super) what: What,
 
-    /// Seconds to read each promise before it is tested. Press Enter to continue at once. Default: 5 on a terminal, otherwise 0.
+    /// Seconds to read each guarantee before it is tested. Press Enter to continue at once. Default: 5 on a terminal, otherwise 0.
     #[arg(long, value_name = "SECONDS")]
     pause: Option<u16>,
 

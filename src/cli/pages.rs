@@ -8,7 +8,7 @@ use crate::steps::phrases;
 use clap::{Arg, Command, CommandFactory as _};
 use std::fmt::Write as _;
 
-const MADE: &str = "run UPDATE=1 cargo test --lib cli::pages to make it anew. -->";
+const MADE: &str = "run UPDATE=1 cargo test --lib cli::pages to update it. -->";
 
 #[test]
 fn the_page_of_commands_is_current() {
@@ -102,7 +102,7 @@ fn the_page_of_phrases_is_current() {
     );
     let all = phrases();
     for of_topic in all.chunk_by(|one, other| one.topic == other.topic) {
-        let _ = write!(page, "\n## {}\n\n| phrase | what it does |\n|---|---|\n", of_topic[0].topic);
+        let _ = write!(page, "\n## {}\n\n| step | what it does |\n|---|---|\n", of_topic[0].topic);
         for phrase in of_topic {
             let _ = writeln!(page, "| `{} {}` | {} |", phrase.keyword, phrase.expression, phrase.explanation);
         }

@@ -10,24 +10,24 @@ use std::fmt::Write as _;
 
 const INDENT: &str = "      ";
 
-/// List the phrases for writing your own features.
+/// List the steps for writing your own features.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  # List all phrases with an explanation of each
+  # List all steps with an explanation of each
   redis-conformance steps
 
-  # List the phrases about failover
+  # List the steps about failover
   redis-conformance steps failover
 
-  # List the phrases that contain both words
+  # List the steps that contain both words
   redis-conformance steps pod deleted")]
 pub(super) struct Steps {
-    /// List only phrases with all these words in their text, explanation or topic.
+    /// List only steps with all these words in their text, explanation or topic.
     #[arg(value_name = "WORD")]
     words: Vec<String>,
 
-    /// Also show the source file and line of each phrase.
+    /// Also show the source file and line of each step.
     #[arg(long)]
     places: bool,
 }
@@ -37,7 +37,7 @@ impl Steps {
         let found: Vec<Phrase> = phrases().into_iter().filter(|phrase| self.takes(phrase)).collect();
         if found.is_empty() {
             let words = self.words.join(" ");
-            return Err(Problem::usage(format!("no phrase contains {words:?}; `redis-conformance steps` lists all phrases")));
+            return Err(Problem::usage(format!("no step contains {words:?}; `redis-conformance steps` lists all steps")));
         }
         print(&self.render(&found, style))
     }

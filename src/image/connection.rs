@@ -169,7 +169,7 @@ impl Connection {
 fn distrust(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "its certificate comes from an authority that is not trusted here; name a file with the authority's certificate under `registries.authorities` in redis-conformance.yaml".to_owned()
+            "its certificate comes from a CA that is not trusted here; name a file with the CA certificate under `registries.authorities` in redis-conformance.yaml".to_owned()
         }
         rustls::Error::InvalidMessage(_) => "it does not speak TLS; if that is right, set a mirror with an `http://` address".to_owned(),
         _ => format!("{error}; check its address and its certificate"),

@@ -160,8 +160,8 @@ impl ManifestError {
 fn remedy(cause: &std::io::Error) -> &'static str {
     match cause.kind() {
         ErrorKind::PermissionDenied => "; allow your user to read it, such as with `chmod -R u+rX`",
-        ErrorKind::NotFound => ", a link that leads nowhere; remove or mend the link",
-        _ if cause.raw_os_error() == Some(LOOP) => ", a link that leads back to itself; remove or mend the link",
+        ErrorKind::NotFound => ", a link that leads nowhere; remove or fix the link",
+        _ if cause.raw_os_error() == Some(LOOP) => ", a link that leads back to itself; remove or fix the link",
         _ => "",
     }
 }

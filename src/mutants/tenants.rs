@@ -95,7 +95,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S6",
         what: "the server looks for a tenant in memory and in the environment",
         change: Change::Objects(|all| mistake(all, "minio", "looks-no-further")),
-        killer: Killer { step: "works for the tenant \"new\"", message: "nobody knows a tenant" },
+        killer: Killer { step: "works for the tenant \"new\"", message: "there is no tenant" },
     },
     Mutant {
         name: "connection-never-made-again",

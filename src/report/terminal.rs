@@ -63,7 +63,7 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
     if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
         let (sign, paint) = sign(Standing::Violated);
         let _ = writeln!(out, "\n{} {}", style.paint(paint, sign), harmless(&cause.text));
-        for (name, text) in rows(run, scenario).iter().filter(|(name, _)| matches!(*name, "it said" | "manifest")) {
+        for (name, text) in rows(run, scenario).iter().filter(|(name, _)| matches!(*name, "log" | "manifest")) {
             row(&mut out, name, text, style);
         }
     }
@@ -255,7 +255,7 @@ fn row(out: &mut String, name: &str, text: &str, style: &Style) {
 pub(super) fn rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let step = step_and_message(&scenario.outcome).0.to_owned();
     let last_words = scenario.cause.as_ref().map(|cause| cause.last_words.join("\n")).unwrap_or_default();
-    let mut rows = vec![("step", step), ("because", told(scenario).to_owned()), ("it said", last_words)];
+    let mut rows = vec![("step", step), ("because", told(scenario).to_owned()), ("log", last_words)];
     rows.retain(|(name, text)| *name == "because" || !text.is_empty());
     rows.extend(scenario.manifests.iter().map(|place| ("manifest", place.to_string())));
     rows.extend(scenario.evidence.iter().map(|evidence| ("evidence", nearby(evidence))));

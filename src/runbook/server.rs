@@ -59,7 +59,7 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unsupported(unsupported) => unsupported.fmt(f),
-            Self::NotCarriedOut(what) => write!(f, "{what} is not carried out by our kubectl"),
+            Self::NotCarriedOut(what) => write!(f, "{what} is not supported by the built-in kubectl"),
             Self::Broken(causes) => f.write_str(causes),
         }
     }

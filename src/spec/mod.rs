@@ -114,7 +114,7 @@ impl Document {
         }
         let feature = written.expand_examples().map_err(|cause| SpecError::Outline { path: path.into(), cause: Box::new(cause) })?;
         if let Some(stray) = feature.scenarios.first() {
-            let problem = format!("the scenario {:?} stands outside a Rule; give it the promise that it proves", stray.name);
+            let problem = format!("the scenario {:?} stands outside a Rule; put it under the guarantee that it proves", stray.name);
             return Err(SpecError::Form { place: place(stray.position), problem });
         }
         let mut guarantees: Vec<Guarantee> = Vec::new();
@@ -129,7 +129,7 @@ impl Document {
                 return Err(SpecError::Form { place: place(rule.position), problem });
             }
             if rule.scenarios.is_empty() {
-                let problem = format!("{id} has no scenario: a promise without a proof");
+                let problem = format!("{id} has no scenario; add one that proves it");
                 return Err(SpecError::Form { place: place(rule.position), problem });
             }
             let background: Vec<gherkin::Step> =

@@ -368,7 +368,7 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
 async fn one_single_redis_answered(world: &mut World) -> Step {
     let ledger = world.data.ledger(world.stage.evidence()).await?;
     if ledger.servers() == 0 {
-        return Err(Failure::broken("no Redis told its run id, so that two could not be told apart"));
+        return Err(Failure::broken("no Redis reports its run id, so a restart cannot be detected"));
     }
     let together = ledger.servers_at_once();
     if together.len() > 1 {

@@ -77,7 +77,7 @@ fn readable(pattern: &str) -> String {
 
 /// The table below a phrase, its header first; each row has as many cells.
 pub(super) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
-    let table = step.table.as_ref().ok_or_else(|| Failure::broken("this phrase needs a table"))?;
+    let table = step.table.as_ref().ok_or_else(|| Failure::broken("this step needs a table"))?;
     match table.rows.iter().find(|row| row.len() != table.rows[0].len()) {
         Some(row) => Err(Failure::broken(format!("a row of the table has another number of cells than its header: {}", row.join(" | ")))),
         None => Ok(table.rows.clone()),

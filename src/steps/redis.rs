@@ -83,11 +83,11 @@ impl World {
     async fn setting_if_known(&mut self, name: &str) -> Step<Option<String>> {
         let endpoint = self.stage.endpoint(0).await?;
         let reply = self.reply(&endpoint, &["CONFIG", "GET", name]).await;
-        let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("what {name} is cannot be told"))))?.answer {
+        let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("the value of {name} is unknown"))))?.answer {
             Answer::Value(value) => value.to_json(),
             // A Redis that tells nobody its settings may be set well or ill.
             Answer::Refused(reason) => {
-                return Err(Failure::broken(format!("what {name} is cannot be told, since CONFIG GET is refused: {reason}")));
+                return Err(Failure::broken(format!("the value of {name} is unknown, since CONFIG GET is refused: {reason}")));
             }
             Answer::Unknown(reason) => return Err(Failure::violated(format!("CONFIG GET {name} gets no answer: {reason}"))),
         };
@@ -311,7 +311,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     let log = String::from_utf8_lossy(&log);
     match last_act(&log) {
         Ok(asked) => {
-            world.stage.note(format!("at its end it said only: {asked}"));
+            world.stage.note(format!("its log ends with: {asked}"));
             Ok(())
         }
         Err(failure) => Err(failure.pointing_to(world.stage.place_of_setting(&["save"]))),

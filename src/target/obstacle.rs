@@ -6,7 +6,7 @@ use serde_json::Value;
 /// Twice may be a race with another pod at the start; three ends in a row are the container's own.
 pub const RESTARTS: u64 = 2;
 
-const CRASH_LOOP: &str = "ends again and again";
+const CRASH_LOOP: &str = "crash-loops";
 
 /// Why a pod will never become ready by waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,12 +61,10 @@ pub fn hopeless(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
             }
             "CrashLoopBackOff" if status["restartCount"].as_u64().unwrap_or(0) >= restarts => {
                 let last = &status["lastState"]["terminated"];
-                let words = format!(
-                    "container {name} {CRASH_LOOP}: {} with exit code {}: {}",
-                    text(last, "/reason"),
-                    last["exitCode"],
-                    text(last, "/message").trim()
-                );
+                let message = Some(text(last, "/message").trim()).filter(|message| !message.is_empty());
+                let message = message.map(|message| format!(": {message}")).unwrap_or_default();
+                let words =
+                    format!("container {name} {CRASH_LOOP}: {} with exit code {}{message}", text(last, "/reason"), last["exitCode"]);
                 return Some(Obstacle { ending: Some(name.to_owned()), ..Obstacle::of(words) });
             }
             _ => {}

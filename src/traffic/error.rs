@@ -68,7 +68,7 @@ pub enum TrafficError {
     #[error("the workload names no place to write to")]
     Nowhere,
     /// Too few writes were acknowledged in time.
-    #[error("waited {waited:?} for {wanted} acknowledged writes; last saw: {seen}")]
+    #[error("waited {waited:?} for {wanted} acknowledged writes; last result: {seen}")]
     TooFew {
         /// How many were wanted.
         wanted: u64,

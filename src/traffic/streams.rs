@@ -78,7 +78,7 @@ impl Stream<'_> {
                 Some(seen) if !*seen => *seen = true,
                 Some(_) => judge.phantom(self.db, self.key, format!("entry {id} is there a second time")),
                 None if judge.unrecorded(content) => judge.unknown(true),
-                None => judge.phantom(self.db, self.key, format!("entry {id} with {content} is there, and no client was told that it is")),
+                None => judge.phantom(self.db, self.key, format!("entry {id} with {content} is there, and no client added it")),
             }
         }
         for seen in unknown.into_values() {
@@ -105,7 +105,7 @@ impl Stream<'_> {
             }
             for id in group.into_iter().flat_map(|group| &group.pending) {
                 if !lists.delivered.contains(id) && !lists.has_unknown_delivery && !judge.is_incomplete(self.writes) {
-                    judge.phantom(self.db, self.key, format!("entry {id} is pending in group {name}, and was delivered to nobody"));
+                    judge.phantom(self.db, self.key, format!("entry {id} is pending in group {name}, and was delivered to no client"));
                 }
             }
         }

@@ -143,7 +143,8 @@ async fn wait_meets_conditions_paths_and_deletions_or_says_what_it_saw() {
     let script = "kubectl wait --for=jsonpath='{.status.phase}'=Bound pvc/redis-data-pvc -n mcp --timeout=5s";
     assert_eq!(lab.out(script).await, "persistentvolumeclaim/redis-data-pvc condition met\n");
     let (ended, stderr) = lab.fails("kubectl wait --for=condition=Ready pod/redis-0 -n aikernel --timeout=200ms").await;
-    let expected = "error: timed out waiting for the condition on pods/redis-0\nredis-conformance: last saw: it has no condition Ready\n";
+    let expected =
+        "error: timed out waiting for the condition on pods/redis-0\nredis-conformance: last result: it has no condition Ready\n";
     assert_eq!((ended, stderr.as_str()), (Ended::Code(1), expected));
     let (_, stderr) = lab.fails("kubectl wait --for=condition=ready pod -n mcp -l app=none").await;
     assert_eq!(stderr, "error: no matching resources found\n");
@@ -182,7 +183,7 @@ async fn scale_rollout_patch_label_and_annotate_change_the_object() {
     assert_eq!(lab.out(grow).await, "persistentvolumeclaim/redis-data-pvc patched (no change)\n");
     lab.out("kubectl wait --for=jsonpath='{.status.capacity.storage}'=20Gi pvc/redis-data-pvc -n mcp --timeout=5s").await;
     let (_, stderr) = lab.fails("kubectl patch deploy redis -n mcp -p '{\"spec\":{\"template\":{\"spec\":{\"containers\":[]}}}}'").await;
-    assert!(stderr.starts_with("error: a strategic patch with a list is not carried out by redis-conformance"), "{stderr}");
+    assert!(stderr.starts_with("error: a strategic patch with a list is not supported by redis-conformance"), "{stderr}");
     assert!(lab.fails("kubectl patch pvc redis-data-pvc -n mcp --type=json -p '[]'").await.1.contains("--type=json"));
     assert_eq!(lab.out("kubectl label pvc redis-data-pvc -n mcp tier=data old-").await, "persistentvolumeclaim/redis-data-pvc labeled\n");
     assert!(lab.fails("kubectl label pvc redis-data-pvc -n mcp tier=web").await.1.contains("--overwrite is false"));
@@ -246,7 +247,7 @@ async fn what_is_not_mapped_is_refused_by_name_and_is_trouble() {
     let lab = Lab::new();
     let output = lab.within(Duration::from_secs(5), "kubectl top pods").await;
     let list = "get, describe, exec, cp, logs, wait, delete, scale, rollout, patch, apply, create, run, label, annotate, kustomize";
-    assert_eq!(output.stderr, format!("error: kubectl top is not carried out by redis-conformance; it maps {list}\n"));
+    assert_eq!(output.stderr, format!("error: kubectl top is not supported by redis-conformance; it maps {list}\n"));
     assert!(matches!(output.trouble(), Some(Trouble::NotCarriedOut(what)) if what == "kubectl top"));
     assert_eq!((output.calls[0].argv.as_slice(), output.calls[0].code), (&[String::from("top"), String::from("pods")][..], Some(1)));
     for (script, what) in [

@@ -111,7 +111,7 @@ pub(super) const NEEDS: &[Need] = &[
     },
     Need {
         name: "postgresql",
-        purpose: "the databases of tenants, which some documents make promises about",
+        purpose: "the databases of tenants, which some guarantees need",
         required: Required::No,
         remedy: "apt-get install postgresql; in a checkout: ci/bootstrap",
         look: |_| match Programs::find().image("postgres") {

@@ -226,7 +226,7 @@ impl<'p> Pod<'p> {
         let mut ports: Vec<Value> = Vec::new();
         for (entry, port) in published {
             let Some(port) = port else {
-                self.remark("ports", text(entry, ""), format!("a range of ports of {} is not carried out", self.name));
+                self.remark("ports", text(entry, ""), format!("a range of ports of {} is ignored", self.name));
                 continue;
             };
             let name = format!("{}-{}", port.protocol.to_lowercase(), port.target);
@@ -263,7 +263,7 @@ impl<'p> Pod<'p> {
         let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
         let unknown = |name: &str| !READ.contains(&name) && !HARMLESS.contains(&name) && !name.starts_with("x-");
         for (field, _) in fields.filter(|(name, value)| is_set(value) && unknown(name)) {
-            self.remark(field, "", format!("`{field}` of {} is not carried out", self.name));
+            self.remark(field, "", format!("`{field}` of {} is ignored", self.name));
         }
     }
 }

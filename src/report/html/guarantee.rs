@@ -127,7 +127,7 @@ fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult
                         Some(first) => p { @if scenario.is_blocked() { "blocked, see " } @else { "see " } a href=(format!("#{}", anchor(first))) { (first.id) } },
                         None => dl { @for (name, text) in rows(page.run, scenario) {
                             dt { (name) }
-                            dd { @match name { "step" => (text), "because" | "it said" => pre { (text) }, _ => code { (text) } } }
+                            dd { @match name { "step" => (text), "because" | "log" => pre { (text) }, _ => code { (text) } } }
                         } },
                     }
                 }

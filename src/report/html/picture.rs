@@ -287,12 +287,12 @@ pub(in crate::report) fn told(history: &History) -> String {
         Some(outage) if outage.recovered => format!("clients are without Redis for {}{limit}", short(outage.span.time())),
         Some(_) => "writes had not come through again when clients stopped".into(),
         None if wrote => "clients are never without Redis".into(),
-        None => "nobody writes meanwhile".into(),
+        None => "no client writes meanwhile".into(),
     });
     if let Some(writes) = &history.writes {
         let lost = history.loss.as_ref().map_or(0, |loss| loss.writes);
         parts.push(match (writes.compared, lost) {
-            (false, _) => "nobody looked what is still there".into(),
+            (false, _) => "the data was not read back".into(),
             (true, 0) => "no acknowledged write is lost".into(),
             (true, lost) => format!("{} lost", plural(lost, "acknowledged write")),
         });

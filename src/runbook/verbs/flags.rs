@@ -189,10 +189,10 @@ mod tests {
         let error = Args::parse("exec", &words("redis-0 --pod-running-timeout=3s"), FLAGS).expect_err("unknown").to_string();
         assert_eq!(
             error,
-            "error: --pod-running-timeout of kubectl exec is not carried out by redis-conformance; leave it out, or do it in a step"
+            "error: --pod-running-timeout of kubectl exec is not supported by redis-conformance; leave it out, or do it in a step"
         );
         let error = parse("exec --context prod a").refuse_foreign_clusters().expect_err("foreign").to_string();
-        assert!(error.starts_with("error: --context is not carried out"), "{error}");
+        assert!(error.starts_with("error: --context is not supported"), "{error}");
         assert_eq!(split_verb(&[]).expect_err("nothing").to_string(), "error: a verb is missing, such as get or exec");
         let error = split_verb(&words("--frob get")).expect_err("unknown").to_string();
         assert!(error.starts_with("error: --frob is not carried out"), "{error}");

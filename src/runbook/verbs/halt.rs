@@ -15,7 +15,7 @@ pub(in crate::runbook) enum Halt {
     #[error("")]
     Silent(u8),
     /// We do not do this; the real `kubectl` might.
-    #[error("error: {what} is not carried out by redis-conformance; {instead}")]
+    #[error("error: {what} is not supported by redis-conformance; {instead}")]
     NotCarriedOut {
         /// The verb or flag.
         what: String,

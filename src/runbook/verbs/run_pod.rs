@@ -129,7 +129,7 @@ async fn status(call: &Call, key: &ObjectKey, limit: Duration, what: &str, wante
     };
     match Until::within(limit).on(call.target.changes()).met(format!("{key} {what}"), look).await {
         Err(Halt::TimedOut(timed_out)) => {
-            call.warn(format!("redis-conformance: last saw: {}", timed_out.last)).await?;
+            call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
             Err(Halt::error("timed out waiting for the condition"))
         }
         other => other,

@@ -23,7 +23,7 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         let answer = call.target.patch(&found.key(), &json!({ "spec": { "replicas": replicas } })).await?;
         if number(&answer, "/spec/replicas") != replicas {
             return Err(Halt::error(format!(
-                "{} was told {replicas} replicas and has {}",
+                "{} was scaled to {replicas} replicas and has {}",
                 found.label(),
                 number(&answer, "/spec/replicas")
             )));

@@ -111,7 +111,7 @@ async fn one(call: &Call, goal: &Goal, resource: &Resource, key: &ObjectKey, uid
     match reached(call, goal, key, uid, limit).await {
         Err(Halt::TimedOut(timed_out)) => {
             call.warn(format!("error: timed out waiting for the condition on {}/{}", resource.plural, key.name)).await?;
-            call.warn(format!("redis-conformance: last saw: {}", timed_out.last)).await?;
+            call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
             Err(Halt::Silent(1))
         }
         other => other,

@@ -213,7 +213,7 @@ impl<F: Face> Tenants<F> {
             self.open(id, parameters);
         }
         let reason = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
-        in_memory().with_context(|| format!("nobody knows a tenant {id:?}{reason}"))
+        in_memory().with_context(|| format!("there is no tenant {id:?}{reason}"))
     }
 
     /// The tenants in memory.

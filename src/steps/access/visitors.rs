@@ -182,13 +182,13 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     // Somebody must reach it, or silence would prove nothing.
     let client = world.client().await?;
     if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT).await? {
-        return Err(Failure::broken(format!("{} greets nobody: {why}", visitor.container.pod)));
+        return Err(Failure::broken(format!("{} answers no connection: {why}", visitor.container.pod)));
     }
     let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
     let members = group.redis().await?;
     for (member, other) in members.iter().zip(members.iter().cycle().skip(1)) {
         if let Canary::Lost(why) = ask(target.as_ref(), &member.container, &other.endpoint).await? {
-            return Err(Failure::broken(format!("{} reaches nobody at all: {why}", member.name)));
+            return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
         }
         if let Canary::Heard(said) = ask(target.as_ref(), &member.container, &greeter).await? {
             return Err(Failure::violated(format!("{} reaches {peer} ({said})", member.name)).pointing_to(place));

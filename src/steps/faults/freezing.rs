@@ -94,7 +94,7 @@ fn with_slack(limit: Duration) -> Duration {
 #[then("it leaves the Service within the time that its readiness probe gives")]
 async fn it_leaves_the_service(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
-        let failure = Failure::violated("there is no readiness probe, so that a Redis that serves nobody is still in the Service");
+        let failure = Failure::violated("there is no readiness probe, so that a frozen Redis is still in the Service");
         return Err(failure.pointing_to(world.stage.place_of_field("/readinessProbe")));
     };
     let redis = world.stage.redis()?;
@@ -120,7 +120,7 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
         })
         .await
         .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/readinessProbe")))?;
-    world.stage.note(format!("a Redis that served nobody left the Service after {:.1} s", since.elapsed().as_secs_f64()));
+    world.stage.note(format!("the frozen Redis left the Service after {:.1} s", since.elapsed().as_secs_f64()));
     Ok(())
 }
 

@@ -75,9 +75,9 @@ async fn that_lasts(_world: &mut World, seconds: u64) -> Step {
 async fn every_link_is_open_again(world: &mut World) -> Step {
     let links = std::mem::take(&mut world.fault.links);
     if links.is_empty() {
-        return Err(Failure::broken("nobody was cut off by an earlier step"));
+        return Err(Failure::broken("no earlier step has cut off a pod"));
     }
-    let (lost, from, to) = world.fault.witness.take().ok_or_else(|| Failure::broken("nobody saw that a link was cut"))?;
+    let (lost, from, to) = world.fault.witness.take().ok_or_else(|| Failure::broken("no connection showed that a link was cut"))?;
     let target = world.stage.target().await?;
     world.a_fault_is_healed("links are open again");
     fault::reconnect(target.as_ref(), &links, lost, || ask(target.as_ref(), &from, &to)).await?;

@@ -43,7 +43,7 @@ async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
     let lost = NonZeroU16::new(packets).map(Loss::OneIn).ok_or_else(|| Failure::broken("there is no packet in 0"))?;
     world.stage.target().await?.capability(Capability::Partition).await?;
     let (master, seen) = world.the_master_is_about_to_go().await?;
-    let witness = seen.another_than(&master).ok_or_else(|| Failure::broken("nobody follows the master"))?;
+    let witness = seen.another_than(&master).ok_or_else(|| Failure::broken("the master has no replica"))?;
     let links = Link::among(&seen.pods());
     world.lose(lost, &format!("{lost} is lost on {} links", links.len()), links, witness, &master).await
 }
@@ -64,7 +64,7 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 async fn a_replica_is_cut_off(world: &mut World) -> Step {
     world.stage.target().await?.capability(Capability::Partition).await?;
     let (master, seen) = world.the_master_is_about_to_go().await?;
-    let lonely = seen.another_than(&master).ok_or_else(|| Failure::broken("nobody follows the master"))?;
+    let lonely = seen.another_than(&master).ok_or_else(|| Failure::broken("the master has no replica"))?;
     world.cut_off_from_all(lonely, &master, &seen).await
 }
 
@@ -82,7 +82,7 @@ async fn the_master_stands_still(world: &mut World) -> Step {
     world.a_fault_is_healed("it runs again");
     // One that stood still for nearly the whole time would rightly be replaced.
     if at.elapsed() > half * 8 / 5 {
-        return Err(Failure::broken(format!("it stood still for {} ms and not for {}", at.elapsed().as_millis(), half.as_millis())));
+        return Err(Failure::broken(format!("it was frozen for {} ms and not for {}", at.elapsed().as_millis(), half.as_millis())));
     }
     Ok(())
 }

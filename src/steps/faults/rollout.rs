@@ -77,7 +77,7 @@ async fn redis_is_rolled_out_anew(world: &mut World) -> Step {
     };
     if told.is_none() {
         let name = &pod["metadata"]["name"];
-        return Err(Failure::broken(format!("{name} does not tell its run id, so that two Redis could not be told apart")));
+        return Err(Failure::broken(format!("{name} does not report its run id, so a restart cannot be detected")));
     }
     Ok(())
 }

@@ -200,7 +200,7 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
     pressure.suffices()?;
     let all = pressure.idle_gone + pressure.busy_gone + pressure.fresh_gone;
-    let text = format!("{} of {all} evicted keys were read again and again", pressure.busy_gone);
+    let text = format!("{} of {all} evicted keys were in frequent use", pressure.busy_gone);
     if pressure.busy_gone * 100 > all * percent {
         return Err(Failure::violated(text).pointing_to(world.stage.place_of_setting(&POLICY)));
     }

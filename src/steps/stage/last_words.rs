@@ -148,11 +148,8 @@ impl Stage {
         }
         let quoted = config.and_then(|config| place_of_directive(&config, &cause.last_words));
         let place = quoted.or(container_place).unwrap_or_else(|| object.place.clone());
-        let said = if cause.last_words.is_empty() {
-            "it says nothing".to_owned()
-        } else {
-            format!("its last words: {}", cause.last_words.join(" / "))
-        };
+        let said =
+            if cause.last_words.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", cause.last_words.join(" / ")) };
         let failure = Failure::violated(format!("{}, at {place}; {said}", cause.text)).standing_at([place]).caused_by(cause);
         self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt))
     }

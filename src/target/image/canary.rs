@@ -65,7 +65,7 @@ async fn is_greeted(address: &str) -> io::Result<()> {
     let visit = async {
         let mut heard = Vec::new();
         TcpStream::connect(address).await?.read_to_end(&mut heard).await?;
-        if heard == GREETING { Ok(()) } else { Err(io::Error::other("somebody else answers")) }
+        if heard == GREETING { Ok(()) } else { Err(io::Error::other("another program answers")) }
     };
     at_most(PATIENCE, "a greeting", visit).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
 }

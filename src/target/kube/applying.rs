@@ -144,9 +144,9 @@ impl Scenario {
             _ if self.names.is_ours(&there) => return Ok(()),
             (Some(run), None) if run == self.cluster.run => return self.stays(object, kind, name).await,
             (Some(run), Some(lent)) if run == self.cluster.run => format!("an earlier scenario has left one in namespace {lent}"),
-            (_, Some(lent)) => format!("namespace {lent} has one that is somebody's; name by --namespace one that holds none"),
+            (_, Some(lent)) => format!("namespace {lent} already has one; name an empty namespace with --namespace"),
             (Some(run), None) => format!("the cluster has {name} already, of run {run}"),
-            (None, None) => format!("the cluster has {name} already, which is somebody's"),
+            (None, None) => format!("the cluster has {name} already"),
         };
         Err(broken(format!("applying {} ({})", object.key(), object.place), anyhow::anyhow!(why)))
     }
@@ -178,7 +178,7 @@ impl Scenario {
         for object in objects {
             let of_the_cluster = self.cluster.kinds.of(&object.json).is_some_and(|kind| !kind.namespaced) && object.kind() != "Namespace";
             let of_each = matches!((object.kind(), object.name()), ("ServiceAccount", "default") | ("ConfigMap", "kube-root-ca.crt"));
-            let why = if of_the_cluster { "is in no namespace" } else { "every namespace has, of somebody's" };
+            let why = if of_the_cluster { "is in no namespace" } else { "exists in every namespace" };
             if of_the_cluster || of_each {
                 let field = format!("{} at {}, which {why}", object.key(), object.place);
                 return Err(Unsupported { capability: Capability::Field(field), reason: reason() });

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 impl Scenario {
     /// Why links cannot be cut here, if so.
     pub(super) async fn can_cut(&self) -> Result<Result<(), String>, TargetError> {
-        let Some(nodes) = &self.cluster.given.nodes else { return Ok(Err("nobody can reach into the nodes of this cluster".into())) };
+        let Some(nodes) = &self.cluster.given.nodes else { return Ok(Err("the nodes of this cluster are not accessible".into())) };
         let all = self.list("Node", None).await?;
         // They are made of one image.
         let node = all.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();

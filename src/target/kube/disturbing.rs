@@ -37,13 +37,13 @@ impl Scenario {
     }
 
     pub(super) fn nodes(&self) -> Result<&Nodes, Unsupported> {
-        let reason = || "nobody can be asked to stop or start the nodes of this cluster".into();
+        let reason = || "the nodes of this cluster cannot be stopped or started".into();
         self.cluster.given.nodes.as_ref().ok_or_else(|| Unsupported { capability: Capability::NodeFaults, reason: reason() })
     }
 
     /// Writes down how a thing is put back, before it is changed.
     pub(super) fn owe(&self, healing: Healing) -> Result<(), TargetError> {
-        let debt = self.cluster.journal.owes(healing.clone()).map_err(|error| broken("writing down what must be mended", error))?;
+        let debt = self.cluster.journal.owes(healing.clone()).map_err(|error| broken("recording a fault to undo", error))?;
         self.held().disturbed.push((debt, healing));
         Ok(())
     }
@@ -51,7 +51,7 @@ impl Scenario {
     /// It is as it was.
     fn healed(&self, debt: Debt) -> Result<(), TargetError> {
         self.held().disturbed.retain(|(other, _)| *other != debt);
-        self.cluster.journal.healed(debt).map_err(|error| broken("writing down what is mended", error))
+        self.cluster.journal.healed(debt).map_err(|error| broken("recording that a fault was undone", error))
     }
 
     /// What is owed and is meant by this.

@@ -69,7 +69,7 @@ impl<'a> Lent<'a> {
             Err(kube::Error::Api(status)) if status.is_already_exists() => {
                 let there = marks.get_opt(MARK).await.with_context(|| format!("asking who uses namespace {namespace}"))?;
                 let labels = there.and_then(|mark| mark.metadata.labels).unwrap_or_default();
-                let whose = labels.get(RUN_LABEL).map_or("nobody that we know", String::as_str);
+                let whose = labels.get(RUN_LABEL).map_or("an unknown owner", String::as_str);
                 bail!(
                     "namespace {namespace} is in use by run {whose}, as its ConfigMap {MARK} says; if that run was killed, \
                      `redis-conformance clean` removes what it left"
@@ -92,7 +92,7 @@ impl<'a> Lent<'a> {
         }
         anyhow::ensure!(
             work.is_empty(),
-            "namespace {namespace} holds {}; a run breaks what it finds: name by --namespace one that holds nobody's work",
+            "namespace {namespace} holds {}; a run breaks what it finds: name an empty namespace with --namespace",
             work.join(", ")
         );
         Ok(())

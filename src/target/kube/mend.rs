@@ -43,7 +43,7 @@ pub async fn mend_all() -> anyhow::Result<Vec<Mended>> {
         let debts = match &left.debts {
             Ok(debts) => debts,
             Err(error) => {
-                let what = format!("what stands in {} is mended", left.path.display());
+                let what = format!("the changes in {} are undone", left.path.display());
                 all.push(Mended { what, problem: Some(format!("{error:#}")) });
                 continue;
             }

@@ -148,7 +148,7 @@ impl Target for Scenario {
             Capability::PowerLoss => Err("a killed process keeps its node's page cache".into()),
             Capability::Shell => which::which("kubectl").map(drop).map_err(|_| "kubectl is not installed".into()),
             Capability::Program(image) => self.cluster.has_image(image, "").await?.map(|_| ()),
-            Capability::Field(field) => Err(format!("{field} is not carried out here")),
+            Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
         Ok(found.map_err(lacks)?)
     }

@@ -64,7 +64,7 @@ fn own_directory(path: &Path) -> io::Result<bool> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     let metadata = fs::symlink_metadata(path)?;
     if !metadata.is_dir() || metadata.uid() != Uid::effective().as_raw() {
-        return Err(io::Error::other("belongs to somebody else"));
+        return Err(io::Error::other("belongs to another user"));
     }
     if nix::unistd::access(path, nix::unistd::AccessFlags::W_OK).is_err() {
         return Err(io::Error::from(io::ErrorKind::PermissionDenied));

@@ -89,7 +89,7 @@ impl Connection {
         let stream = match timeout_at(deadline, Stream::over(socket, address.tls.as_ref(), &address.host)).await {
             Ok(stream) => stream.map_err(|why| refused(&why))?,
             // Redis takes the first words of TLS for a command whose end it waits for.
-            Err(_) => return Err(late("no answer to a TLS handshake, as of somebody who does not speak TLS, within")),
+            Err(_) => return Err(late("no answer to a TLS handshake (the server may not speak TLS) within")),
         };
         let mut connection = Self {
             stream,

@@ -79,7 +79,7 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
 #[then("they are kept there as listed")]
 async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
     let rows = step.table.as_ref().map(|table| &table.rows[..]).unwrap_or_default();
-    let [header, rows @ ..] = rows else { return Err(Failure::broken("the phrase needs a table")) };
+    let [header, rows @ ..] = rows else { return Err(Failure::broken("this step needs a table")) };
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
         return Err(Failure::broken("the table has a row for each kind, with the columns what and seconds"));
     }

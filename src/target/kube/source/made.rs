@@ -283,7 +283,7 @@ impl Source for Made {
 /// Deletes a cluster that a tool has made.
 pub(in crate::target::kube) async fn delete(tool: &str, name: &str) -> anyhow::Result<()> {
     let known = [&KIND, &K3D].into_iter().find(|known| known.name == tool);
-    let known = known.with_context(|| format!("nobody here makes clusters by {tool}"))?;
+    let known = known.with_context(|| format!("{tool} is not a supported cluster tool"))?;
     Program::find(tool)?.run(&words(known.delete, name, &[]), DELETE).await.map(drop)
 }
 

@@ -72,7 +72,7 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
             }
             "kept, but nothing that runs here is concerned".to_owned()
         }
-        None if is_built_in(version) => return refuse(&format!("objects of kind {kind} ({version}) are not carried out here")),
+        None if is_built_in(version) => return refuse(&format!("objects of kind {kind} ({version}) are not supported here")),
         None => format!("{version} is not known here, so that it is left out"),
     };
     applied.remarks.push(format!("{} at {}: {remark}", object.key(), object.place));

@@ -54,7 +54,7 @@ const POD: &[(&str, Field)] = &[
     ("activeDeadlineSeconds", Done),
     ("schedulerName", Done),
     ("schedulingGates", Refused("scheduling gates are not waited for here")),
-    ("readinessGates", Refused("nobody opens readiness gates here")),
+    ("readinessGates", Refused("no controller sets readiness gates here")),
     ("runtimeClassName", Refused("there is one runtime here")),
     ("overhead", Harmless),
     ("resources", Harmless),
@@ -210,7 +210,7 @@ fn first(value: &Value, table: &[(&str, Field)], pointer: &str) -> Option<(Strin
                 Some(Done | Harmless) => None,
                 Some(Refused(_)) if path.ends_with(".scheme") && value == "HTTP" => None,
                 Some(Refused(reason)) => Some((pointer.to_owned(), reason)),
-                None => Some((pointer.to_owned(), "this field is not known to be carried out here")),
+                None => Some((pointer.to_owned(), "this field is not known to be supported here")),
             },
         }
     }

@@ -63,8 +63,8 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("PodMonitor", "", MONITORING),
     ("PrometheusRule", "", MONITORING),
     ("GrafanaDashboard", "", MONITORING),
-    ("Application", "", Kept("nobody here delivers what it points to")),
-    ("AppProject", "", Kept("nobody here delivers what it points to")),
+    ("Application", "", Kept("Argo CD does not run here")),
+    ("AppProject", "", Kept("Argo CD does not run here")),
     ("CustomResourceDefinition", "apiextensions.k8s.io/v1", Kept("its objects are not known here")),
     ("HorizontalPodAutoscaler", "", Judged),
 ];

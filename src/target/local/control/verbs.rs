@@ -78,7 +78,7 @@ impl Target for LocalTarget {
                 self.cluster.options.programs.fetch(image, Pull::IfNotPresent).await;
                 return Ok(self.cluster.options.programs.image(image).map(|_| ())?);
             }
-            Capability::Field(field) => Some(format!("{field} is not carried out here")),
+            Capability::Field(field) => Some(format!("{field} is not supported here")),
         };
         reason.map_or(Ok(()), |reason| Err(Unsupported { capability, reason }.into()))
     }
@@ -254,7 +254,7 @@ impl Target for LocalTarget {
         }
         for pod in bare {
             pods::create(&cluster.store, pod, cluster.options.toleration)
-                .map_err(|refusal| TargetError::broken("making a pod anew", refusal))?;
+                .map_err(|refusal| TargetError::broken("recreating a pod", refusal))?;
         }
         for node in &nodes {
             cluster.nodes.set_power(node, true);
