@@ -195,7 +195,7 @@ mod tests {
         assert!(error.starts_with("error: --context is not supported"), "{error}");
         assert_eq!(split_verb(&[]).expect_err("nothing").to_string(), "error: a verb is missing, such as get or exec");
         let error = split_verb(&words("--frob get")).expect_err("unknown").to_string();
-        assert!(error.starts_with("error: --frob is not carried out"), "{error}");
+        assert!(error.starts_with("error: --frob is not supported"), "{error}");
     }
 
     #[test]
