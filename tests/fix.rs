@@ -132,3 +132,19 @@ fn a_command_line_gets_a_clear_answer(#[case] arguments: &str, #[case] code: i32
     let (exit, stdout, stderr) = run(folder(REDIS).path(), arguments);
     assert!(exit == code && (stdout + &stderr).contains(says), "{exit}: {stderr}");
 }
+
+#[test]
+fn check_hides_a_password_that_only_a_client_in_another_namespace_names() {
+    let folder = folder(
+        "{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {a: b}}, spec: {containers: [{name: r, image: redis, env: [{name: X, value: hunter22xyz}]}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {a: b}, ports: [{port: 6379}]}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, namespace: app}
+spec: {containers: [{name: w, image: w, env: [{name: REDIS_HOST, value: redis.default}, {name: REDIS_PASSWORD, value: hunter22xyz}]}]}",
+    );
+    let (_, report, _) = run(folder.path(), "check redis.yaml --format json");
+    assert!(report.contains("name: X, value: [redacted]") && !report.contains("hunter22xyz"), "{report}");
+}

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     config::Config,
     evidence::Excerpts,
-    manifest::{ManifestError, ManifestSet, STANDARD_INPUT, Untested, normal},
+    manifest::{ManifestError, ManifestSet, Roles, STANDARD_INPUT, Untested, normal},
     redact::Redactor,
     report::{PREDICTED_FORMATS, Predicted, Style},
     rules,
@@ -83,15 +83,8 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
     let (system, redactor) = (path.display().to_string(), Redactor::default());
     let findings = match Box::pin(ManifestSet::load_with_releases(if system == "-" { Path::new(STANDARD_INPUT) } else { path })).await {
         Ok((set, releases)) => {
-            let mut findings = Vec::new();
-            for (set, roles) in set.into_namespaces() {
-                let own = rules::check(&set, &roles);
-                if !own.is_empty() || !releases.untested.is_empty() {
-                    redactor.objects(set.relevant(&roles).set.objects.iter().map(|object| &object.json));
-                }
-                predicted.redis += roles.redis.len();
-                findings.extend(own);
-            }
+            let roles = Roles::of(&set);
+            let mut findings = rules::check(&set, &roles);
             findings.extend(releases.untested.iter().map(|Untested { subject, place, reason, .. }| Finding {
                 id: "not-tested".into(),
                 severity: Severity::Untested,
@@ -99,7 +92,9 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
             }));
             if !findings.is_empty() {
                 releases.teach_secrets(&redactor);
+                redactor.objects(set.relevant(&roles).set.objects.iter().map(|object| &object.json));
             }
+            predicted.redis += roles.redis.len();
             findings
         }
         Err(error @ ManifestError::Missing { .. }) => return Err(Problem::usage(error)),

@@ -19,7 +19,6 @@ pub mod kinds;
 mod kustomization;
 mod kustomize;
 mod load;
-mod namespaces;
 mod object;
 mod objects;
 mod origin;
