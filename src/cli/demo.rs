@@ -34,7 +34,7 @@ const CALM: Duration = Duration::from_secs(2);
 /// Seconds in which a promise can be read aloud.
 const READING: u16 = 5;
 
-/// Show what is promised, what is broken on purpose, and what clients see of it, for people who do not read YAML.
+/// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who do not read YAML.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Shows the scenarios with the tag @demo. If there are none, it shows one scenario for each of the first five guarantees.

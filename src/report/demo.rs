@@ -106,9 +106,9 @@ impl Narrator {
         let (_, paint) = sign(standing);
         let said = match (&result.survival, &result.outcome) {
             (Some(survival), _) => format!("{}.", so_far(survival, standing, &self.style)),
-            (None, Outcome::Passed) => self.style.paint(paint, "The promise is kept."),
+            (None, Outcome::Passed) => self.style.paint(paint, "The guarantee holds."),
             (None, _) if result.is_blocked() => self.style.paint(paint, format!("Blocked by another fault: {}", harmless(because(result)))),
-            (None, Outcome::Failed { .. }) => self.style.paint(paint, format!("The promise is broken: {}", harmless(because(result)))),
+            (None, Outcome::Failed { .. }) => self.style.paint(paint, format!("The guarantee is violated: {}", harmless(because(result)))),
             (None, _) => self.style.paint(paint, format!("Not tested: {}", harmless(because(result)))),
         };
         let mut lines = vec![String::new(), format!("  {said}")];
@@ -132,7 +132,7 @@ impl Screen for Narrator {
                 self.clients = Clients::default();
                 let title = format!("{number} · {} · {}", harmless(&document), harmless(&guarantee));
                 let promise = harmless(&promise);
-                let line = format!("{} {}", self.style.paint(Paint::Quiet, "The promise:"), self.style.paint(Paint::Strong, &promise));
+                let line = format!("{} {}", self.style.paint(Paint::Quiet, "The guarantee:"), self.style.paint(Paint::Strong, &promise));
                 let told = self.with_words("  ", &promise, line);
                 [vec![String::new(), self.style.paint(Paint::Quiet, title)], told, vec![String::new()]].concat()
             }
@@ -235,7 +235,7 @@ mod tests {
         let expected = [
             "",
             "1 of 2 · Cache · HA-4",
-            "The promise: When the master dies there is another",
+            "The guarantee: When the master dies there is another",
             "  The master is the one Redis that takes writes.",
             "",
         ];
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(step(&mut narrator, "Then there is another", later(8)), Vec::<String>::new());
         let result = Box::new(ScenarioResult::sample("HA-4", Outcome::Passed));
         let out = narrator.take(Event::ScenarioFinished { index: 0, result }, later(9));
-        assert_eq!(out, ["  ✓ there is another  1.00 s", "", "  The promise is kept."]);
+        assert_eq!(out, ["  ✓ there is another  1.00 s", "", "  The guarantee holds."]);
     }
 
     #[test]
@@ -289,6 +289,6 @@ mod tests {
         step(&mut narrator, "Then nothing is lost", now);
         let outcome = Outcome::Failed { step: "Then nothing is lost".into(), message: "lost 3 of 9".into() };
         let out = narrator.take(Event::ScenarioFinished { index: 0, result: Box::new(ScenarioResult::sample("HA-4", outcome)) }, now);
-        assert_eq!(out, ["  ✗ nothing is lost  0.00 s", "", "  The promise is broken: lost 3 of 9"]);
+        assert_eq!(out, ["  ✗ nothing is lost  0.00 s", "", "  The guarantee is violated: lost 3 of 9"]);
     }
 }

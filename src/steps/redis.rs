@@ -448,7 +448,7 @@ async fn redis_may_not_write(world: &mut World) -> Step {
                 if redis.role.server.config.value("logfile").is_some_and(|file| !file.is_empty())
                     && let Some(obstacle) = hopeless(pod, &redis.container, 2).filter(|obstacle| obstacle.ending.is_some())
                 {
-                    return Ok(Look::Ready(format!("{}; why stands in its log file alone", obstacle.words.trim_end_matches([':', ' ']))));
+                    return Ok(Look::Ready(format!("{}; the reason is only in its log file", obstacle.words.trim_end_matches([':', ' ']))));
                 }
                 if holds(pod, "Ready") {
                     return Err(Failure::violated("Redis became ready with the document's change alone, although nothing lets it write"));

@@ -154,7 +154,7 @@ impl Journal {
     /// Something is still owed, or the file cannot be removed.
     pub fn end(&self) -> anyhow::Result<()> {
         let left = debts(&self.path)?;
-        anyhow::ensure!(left.is_empty(), "{} changes were not undone; run `redis-conformance clean`", left.len());
+        anyhow::ensure!(left.is_empty(), "changes that were not undone: {}; run `redis-conformance clean`", left.len());
         fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
     }
 
@@ -332,7 +332,7 @@ mod tests {
         journal.end().expect("nothing is owed");
         let journal = Journal::begin_in(folder.path(), "r").expect("begins anew");
         journal.owes(start("a")).expect("written");
-        assert!(journal.end().expect_err("owed").to_string().contains("1 changes"));
+        assert!(journal.end().expect_err("owed").to_string().contains("not undone: 1;"));
     }
 
     #[tokio::test]
