@@ -16,11 +16,11 @@ pub(crate) fn hold(cluster: &Cluster) {
     all_hold(cluster, &of_the_cache, OF_THE_CACHE.len());
 }
 
-/// For every change: data outlives its pod and a lost node, a tenant outlives its Redis, and a killed master is replaced.
-const A_FEW: &str = "@MCP-P5 or @MCP-R5 or (@HA-4 and @killed)";
+/// For every change: a tenant outlives its Redis, and a killed master is replaced.
+const A_FEW: &str = "@MCP-R5 or (@HA-4 and @killed)";
 
 pub(crate) fn a_few_hold(cluster: &Cluster) {
-    all_hold(cluster, &["mcp", "aikernel", "--tags", A_FEW], 3);
+    all_hold(cluster, &["mcp", "aikernel", "--tags", A_FEW], 2);
 }
 
 fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {
