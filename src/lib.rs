@@ -51,6 +51,13 @@ pub mod versions;
 #[doc(hidden)]
 pub mod wait;
 
+/// The settings of a property test: the same inputs in every run.
+#[cfg(test)]
+fn seeded(cases: u32) -> proptest::test_runner::Config {
+    use proptest::test_runner::{Config, RngSeed};
+    Config { cases, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..Config::default() }
+}
+
 // Items that moved to a module higher up keep their old paths here, so that the lower module does not import the higher one.
 #[path = "mutants/mod.rs"]
 mod mutants_module;

@@ -48,6 +48,11 @@ struct Patterns {
 }
 
 impl Redactor {
+    /// Compiles what searches for passwords. For a small set that takes longer than the search, so another thread can do it meanwhile.
+    pub(crate) fn compile_patterns() {
+        Self::default().object(&"requirepass example".into());
+    }
+
     /// From now on this value is written nowhere; an ordinary word is not written where it is a password.
     pub fn secret(&self, value: &[u8]) {
         let value = value.trim_ascii();

@@ -79,6 +79,45 @@ fn a_fix_that_endangers_existing_data_is_shown_but_not_written() {
     assert_eq!(read(&folder), snapshots);
 }
 
+#[rstest]
+#[case::a_claim("kind: Deployment", "claimName: redis-data}}]\n  strategy:\n    type: Recreate\n---")]
+#[case::a_claim_template("kind: StatefulSet", "volumeClaimTemplates")]
+fn a_redis_without_a_volume_gets_one(#[case] kind: &str, #[case] expected: &str) {
+    let (bare, _) = REDIS.split_once("        volumeMounts").expect("mounts");
+    let folder = folder(&bare.replace("kind: Deployment", kind).replace("  strategy: {type: Recreate}\n", ""));
+    let (exit, fixed) = report(folder.path(), "fix . --event pod-deleted --require pod-deleted --write --unsafe");
+    assert!(exit == 0 && read(&folder).contains(expected), "{fixed:#}");
+}
+
+#[rstest]
+#[case::missing("", "\n    restart: unless-stopped")]
+#[case::too_weak("\n    restart: on-failure", "\n    restart: unless-stopped")]
+fn a_service_that_a_reboot_would_leave_down_gets_a_restart_policy(#[case] before: &str, #[case] after: &str) {
+    let compose = |restart: &str| format!("services:\n  redis:\n    image: redis:7\n    command: redis-server --appendonly yes{restart}\n");
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("compose.yaml"), compose(before)).expect("written");
+    let (exit, fixed) = report(folder.path(), "fix . --event node-rebooted --write");
+    assert_eq!((exit, fs::read_to_string(folder.path().join("compose.yaml")).expect("readable")), (0, compose(after)), "{fixed:#}");
+}
+
+#[test]
+fn a_value_of_a_chart_is_changed_and_its_template_is_not() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let template = REDIS.replace("--requirepass, not-to-be-shown", "--appendfsync, '{{ .Values.fsync }}'");
+    fs::create_dir_all(folder.path().join("chart/templates")).expect("a folder");
+    for (file, text) in [
+        ("chart/Chart.yaml", "{apiVersion: v2, name: queue, version: 1.0.0}"),
+        ("chart/values.yaml", "fsync: always\n"),
+        ("chart/templates/redis.yaml", &template),
+        ("values.yaml", "fsync: everysec # faster\n"),
+    ] {
+        fs::write(folder.path().join(file), text).expect("written");
+    }
+    let (exit, fixed) = report(folder.path(), "fix chart --values values.yaml --event power-cut --require power-cut --write");
+    assert_eq!(json!([exit, fixed["written"]]), json!([0, ["values.yaml"]]), "{fixed:#}");
+    assert_eq!(fs::read_to_string(folder.path().join("values.yaml")).expect("readable"), "fsync: always # faster\n");
+}
+
 #[test]
 fn a_safe_fix_is_written_to_a_compose_file() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -5,12 +5,12 @@ metadata: {name: TEAM}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {name: redis, namespace: TEAM}
+metadata: {name: redis-TEAM, namespace: SPACE}
 stringData: {password: example-of-TEAM}
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: redis, namespace: TEAM}
+metadata: {name: redis-TEAM, namespace: SPACE}
 data:
   redis.conf: |
     dir /data
@@ -19,7 +19,7 @@ data:
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: redis, namespace: TEAM}
+metadata: {name: redis-TEAM, namespace: SPACE}
 spec:
   accessModes: [ReadWriteOnce]
   resources:
@@ -27,23 +27,25 @@ spec:
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: redis, namespace: TEAM}
+metadata: {name: redis-TEAM, namespace: SPACE}
 spec:
   strategy: {type: Recreate}
   selector:
-    matchLabels: {app: redis}
+    matchLabels: {app: redis-TEAM}
   template:
     metadata:
-      labels: {app: redis}
+      labels: {app: redis-TEAM}
     spec:
       containers:
         - name: redis
           image: redis:7.4
+          ports:
+            - containerPort: 6379
           args: [/etc/redis/redis.conf, --requirepass, $(PASSWORD)]
           env:
             - name: PASSWORD
               valueFrom:
-                secretKeyRef: {name: redis, key: password}
+                secretKeyRef: {name: redis-TEAM, key: password}
           resources:
             limits: {memory: 768Mi}
           volumeMounts:
@@ -51,28 +53,28 @@ spec:
             - {name: config, mountPath: /etc/redis}
       volumes:
         - name: data
-          persistentVolumeClaim: {claimName: redis}
+          persistentVolumeClaim: {claimName: redis-TEAM}
         - name: config
-          configMap: {name: redis}
+          configMap: {name: redis-TEAM}
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: redis, namespace: TEAM}
+metadata: {name: redis-TEAM, namespace: SPACE}
 spec:
-  selector: {app: redis}
+  selector: {app: redis-TEAM}
   ports:
     - port: 6379
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: web, namespace: TEAM}
+metadata: {name: web-TEAM, namespace: SPACE}
 spec:
   replicas: 2
   selector:
-    matchLabels: {app: web}
+    matchLabels: {app: web-TEAM}
   template:
     metadata:
-      labels: {app: web}
+      labels: {app: web-TEAM}
     spec:
       containers:
         - name: web
@@ -80,10 +82,10 @@ spec:
           ports:
             - containerPort: 8080
           env:
-            - {name: REDIS_HOST, value: redis}
+            - {name: REDIS_HOST, value: redis-TEAM}
             - name: REDIS_PASSWORD
               valueFrom:
-                secretKeyRef: {name: redis, key: password}
+                secretKeyRef: {name: redis-TEAM, key: password}
           readinessProbe:
             httpGet: {path: /health, port: 8080}
           resources:
@@ -91,22 +93,22 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: web, namespace: TEAM}
+metadata: {name: web-TEAM, namespace: SPACE}
 spec:
-  selector: {app: web}
+  selector: {app: web-TEAM}
   ports:
     - port: 8080
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: worker, namespace: TEAM}
+metadata: {name: worker-TEAM, namespace: SPACE}
 spec:
   replicas: 2
   selector:
-    matchLabels: {app: worker}
+    matchLabels: {app: worker-TEAM}
   template:
     metadata:
-      labels: {app: worker}
+      labels: {app: worker-TEAM}
     spec:
       containers:
         - name: worker
@@ -114,10 +116,10 @@ spec:
           ports:
             - containerPort: 9090
           env:
-            - {name: REDIS_HOST, value: redis}
+            - {name: REDIS_HOST, value: redis-TEAM}
             - name: REDIS_PASSWORD
               valueFrom:
-                secretKeyRef: {name: redis, key: password}
+                secretKeyRef: {name: redis-TEAM, key: password}
           readinessProbe:
             httpGet: {path: /health, port: 9090}
           resources:
@@ -125,8 +127,8 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: worker, namespace: TEAM}
+metadata: {name: worker-TEAM, namespace: SPACE}
 spec:
-  selector: {app: worker}
+  selector: {app: worker-TEAM}
   ports:
     - port: 9090

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     config::Config,
     evidence::Excerpts,
-    manifest::{ManifestError, ManifestSet, Roles, STANDARD_INPUT, Untested, normal},
+    manifest::{Index, ManifestError, ManifestSet, Roles, STANDARD_INPUT, Untested, normal, unknown_servers},
     redact::Redactor,
     report::{PREDICTED_FORMATS, Predicted, Style},
     rules,
@@ -24,6 +24,7 @@ use clap::{Args, builder::PossibleValuesParser};
 use std::{
     io,
     path::{Path, PathBuf},
+    thread,
 };
 
 /// Predict problems from the manifests alone, without starting anything.
@@ -62,6 +63,7 @@ pub(super) struct Check {
 impl Check {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
+        thread::spawn(Redactor::compile_patterns);
         self.reports.iter().try_for_each(ReportFile::check)?;
         self.charts.options(&self.values, &[], &config).apply();
         let runtime =
@@ -81,19 +83,22 @@ impl Check {
 
 async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Result<(), Problem> {
     let (system, redactor) = (path.display().to_string(), Redactor::default());
-    let findings = match Box::pin(ManifestSet::load_with_releases(if system == "-" { Path::new(STANDARD_INPUT) } else { path })).await {
+    let findings = match Box::pin(ManifestSet::load_without_roles(if system == "-" { Path::new(STANDARD_INPUT) } else { path })).await {
         Ok((set, releases)) => {
-            let roles = Roles::of(&set);
-            let mut findings = rules::check(&set, &roles);
-            findings.extend(releases.untested.iter().map(|Untested { subject, place, reason, .. }| Finding {
-                id: "not-tested".into(),
-                severity: Severity::Untested,
-                ..rules::failed_start(subject.clone(), format!("It was not checked: {reason}"), Some(place.clone()))
-            }));
-            if !findings.is_empty() {
-                releases.teach_secrets(&redactor);
-                redactor.objects(set.relevant(&roles).set.objects.iter().map(|object| &object.json));
-            }
+            let index = Index::of(&set);
+            let roles = Roles::of_index(&index);
+            let mut findings = thread::scope(|scope| {
+                scope.spawn(|| redactor.objects(index.relevant(&roles).map(|object| &object.json)));
+                rules::check(&index, &roles)
+            });
+            releases.teach_secrets(&redactor);
+            findings.extend(releases.untested.iter().chain(&unknown_servers(&index, &roles)).map(
+                |Untested { subject, place, reason, .. }| Finding {
+                    id: "not-tested".into(),
+                    severity: Severity::Untested,
+                    ..rules::failed_start(subject.clone(), format!("It was not checked: {reason}"), Some(place.clone()))
+                },
+            ));
             predicted.redis += roles.redis.len();
             findings
         }

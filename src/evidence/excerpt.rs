@@ -26,7 +26,7 @@ fn line(lines: &[String], index: usize, redactor: &Redactor) -> Option<String> {
     lines.get(index).filter(|line| !line.trim().is_empty() && line.len() <= LONGEST)?;
     let in_document = |line: &&String| !line.starts_with("---");
     let mut document = lines[..index].iter().rev().take_while(in_document).chain(lines[index..].iter().take_while(in_document));
-    if document.any(|line| line.replace([' ', '"', '\''], "").contains("kind:Secret")) {
+    if document.any(|line| line.contains("Secret") && line.replace([' ', '"', '\''], "").contains("kind:Secret")) {
         return None;
     }
     let source = redactor.text(&lines[index.saturating_sub(CONTEXT)..=index].join("\n"));

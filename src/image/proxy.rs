@@ -35,7 +35,7 @@ fn exempts(entry: &str, host: &str, port: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
     use std::net::Ipv4Addr;
 
     fn is_direct(url: &str, exceptions: &str) -> bool {
@@ -59,7 +59,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(34), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(256))]
 
         #[test]
         fn a_network_exempts_the_addresses_with_its_prefix(rest in 0..1u32 << 24, bit in 8..32u32, length in 8..=32u32) {

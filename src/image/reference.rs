@@ -84,7 +84,7 @@ pub(super) fn is_tag(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+    use proptest::{collection::vec, prelude::*, sample::select};
     use rstest::rstest;
     use std::cell::Cell;
 
@@ -127,7 +127,7 @@ mod tests {
         const PARTS: &[&str] =
             &["redis", "a.b", "localhost", ":", "/", "@", "..", "-", "_", "5000", "A", "?", "#", "%2f", " ", "é", "[", "]", "\n"];
         let (accepted, digest) = (Cell::new(0), format!("@{}", Digest::of(b"")));
-        let config = ProptestConfig { cases: 20000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+        let config = crate::seeded(20000);
         proptest!(config, |(parts in vec(select(PARTS), 1..8), has_digest in prop::bool::weighted(0.25))| {
             let text = parts.concat() + if has_digest { digest.as_str() } else { "" };
             if let Ok(reference) = Reference::parse(&text) {

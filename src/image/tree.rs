@@ -348,7 +348,7 @@ fn time(seconds: u64) -> TimeSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+    use proptest::{collection::vec, prelude::*, sample::select};
     use std::{
         collections::BTreeMap,
         fs,
@@ -548,7 +548,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(100))]
 
         #[test]
         fn any_sequence_of_entries_makes_what_a_simple_model_says_and_nothing_outside(

@@ -219,7 +219,7 @@ fn block(map: &Value, indent: u64) -> String {
 mod tests {
     use super::*;
     use crate::manifest::ManifestSet;
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     const POD: &str = "# größer
 apiVersion: v1
@@ -255,7 +255,7 @@ spec:
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(256))]
 
         #[test]
         fn an_edit_changes_its_field_and_keeps_comments_and_line_ends(

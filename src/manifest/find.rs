@@ -1,7 +1,7 @@
 //! Finds the manifest sets of a whole repository that have a Redis, or may have one.
 
 use super::{
-    ManifestError, ManifestSet, Roles,
+    Index, ManifestError, ManifestSet, Roles,
     concern::{is_compose, is_of_tools, mentions_redis},
     files::{self, Tree},
     kustomization::{Kustomization, home},
@@ -65,7 +65,9 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
             && !referred.range(files::normal(folder)..).next().is_some_and(|other| other.starts_with(files::normal(folder)));
         let has_redis = || {
             ManifestSet::parse(&text, file).map_or(text.contains("kind:") && mentions_redis(&text), |set| {
-                !Roles::of(&set).redis.is_empty() || !untested::of(&set).is_empty()
+                let index = Index::of(&set);
+                let roles = Roles::of_index(&index);
+                !roles.redis.is_empty() || !untested::of_operators(&set).is_empty() || !untested::unknown_servers(&index, &roles).is_empty()
             })
         };
         // Docker Compose reads it with the file beside it.

@@ -1,5 +1,6 @@
 //! Short ways to fields of API objects, for whoever holds one as JSON; it changes nothing.
 
+use super::pointer::get;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::LazyLock};
@@ -9,25 +10,25 @@ static NOTHING: LazyLock<Map<String, Value>> = LazyLock::new(Map::new);
 /// The text at a JSON pointer; empty where there is none.
 #[must_use]
 pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+    get(object, pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// The whole number at a JSON pointer.
 #[must_use]
 pub fn number(object: &Value, pointer: &str) -> Option<i64> {
-    object.pointer(pointer).and_then(Value::as_i64)
+    get(object, pointer).and_then(Value::as_i64)
 }
 
 /// The list at a JSON pointer; empty where there is none.
 #[must_use]
 pub fn list<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
-    object.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    get(object, pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// The map at a JSON pointer; empty where there is none.
 #[must_use]
 pub fn map<'a>(object: &'a Value, pointer: &str) -> &'a Map<String, Value> {
-    object.pointer(pointer).and_then(Value::as_object).unwrap_or(&NOTHING)
+    get(object, pointer).and_then(Value::as_object).unwrap_or(&NOTHING)
 }
 
 /// The map of texts at a JSON pointer, sorted: labels, selectors.
@@ -79,7 +80,7 @@ pub fn bytes(field: &Value) -> Option<Vec<u8>> {
 /// Whether a field is there and not null.
 #[must_use]
 pub fn has(object: &Value, pointer: &str) -> bool {
-    object.pointer(pointer).is_some_and(|value| !value.is_null())
+    get(object, pointer).is_some_and(|value| !value.is_null())
 }
 
 #[cfg(test)]

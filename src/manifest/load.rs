@@ -1,7 +1,7 @@
 //! From a path to a set: a file, a folder of files, or a kustomization.
 
 use super::{
-    ChartOptions, ManifestError, ManifestSet, Place, Releases, Untested, compose,
+    ChartOptions, Index, ManifestError, ManifestSet, Place, Releases, Roles, Untested, compose,
     concern::has_redis_below,
     files::{self, Tree},
     helm,
@@ -17,6 +17,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
+    thread,
 };
 
 impl ManifestSet {
@@ -42,14 +43,22 @@ impl ManifestSet {
     /// # Errors
     /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`] tells the set's mistakes from the caller's.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
-        Self::load_with_releases(path).await.map(|(set, _)| set)
+        Self::load_without_roles(path).await.map(|(set, _)| set)
     }
 
     /// The same, with what became of its Helm releases.
     pub(crate) async fn load_with_releases(path: &Path) -> Result<(Self, Releases), ManifestError> {
+        let (set, mut releases) = Self::load_without_roles(path).await?;
+        let index = Index::of(&set);
+        releases.untested.extend(untested::unknown_servers(&index, &Roles::of_index(&index)));
+        Ok((set, releases))
+    }
+
+    /// The same without [`untested::unknown_servers`], for a caller that reads the roles anyway.
+    pub(crate) async fn load_without_roles(path: &Path) -> Result<(Self, Releases), ManifestError> {
         let mut loader = Loader::default();
         let mut set = loader.read(path).await?;
-        loader.releases.untested.extend(untested::of(&set));
+        loader.releases.untested.extend(untested::of_operators(&set));
         set.settle();
         if !set.objects.is_empty() || !loader.releases.declared.is_empty() {
             return Ok((set, loader.releases));
@@ -193,12 +202,17 @@ impl Loader {
 
 fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestError> {
     let (mut set, mut skipped) = (ManifestSet::default(), Vec::new());
-    for file in plain.iter().filter(|file| !is_helmfile(file)) {
-        let before = set.objects.len();
-        set.read_in(&files::read_text(file)?, &files::normal(file))?;
-        if set.objects.len() > before && file != given && file.parent() != Some(given) {
+    let plain: Vec<&PathBuf> = plain.iter().filter(|file| !is_helmfile(file)).collect();
+    let read = |file: &&PathBuf| {
+        let mut set = ManifestSet::default();
+        set.read_in(&files::read_text(file)?, &files::normal(file)).map(|()| set)
+    };
+    for (&file, read) in plain.iter().zip(on_all_cores(&plain, read)) {
+        let read = read?;
+        if !read.objects.is_empty() && file != given && file.parent() != Some(given) {
             skipped.push(file);
         }
+        set.append(read);
     }
     if let [first, more @ ..] = skipped.as_slice() {
         let first = first.strip_prefix(given).unwrap_or(first).display();
@@ -206,6 +220,15 @@ fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestEr
         set.remark(Place::of_file(files::normal(given)), format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"));
     }
     Ok(set)
+}
+
+/// The result for each item, in their order.
+fn on_all_cores<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let share = items.len().div_ceil(thread::available_parallelism().map_or(1, usize::from)).max(1);
+    thread::scope(|scope| {
+        let parts: Vec<_> = items.chunks(share).map(|part| scope.spawn(|| part.iter().map(&work).collect::<Vec<_>>())).collect();
+        parts.into_iter().flat_map(|part| part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
 }
 
 /// Runs what blocks on a thread for that.

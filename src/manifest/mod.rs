@@ -12,6 +12,7 @@ mod files;
 mod find;
 mod helm;
 mod image;
+mod index;
 #[doc(hidden)]
 pub mod json;
 #[doc(hidden)]
@@ -71,6 +72,7 @@ pub(crate) use concern::{Concern, is_compose, values_differences};
 pub(crate) use edit::Edit;
 pub use error::ManifestError;
 pub(crate) use files::{kustomization_in, normal, relative};
+pub(crate) use index::Index;
 pub(crate) use kustomization::neighbourhood;
 pub(crate) use release::{ChartOptions, Releases, addressed, is_chart_reference};
 pub(crate) use relevant::left_alone;
@@ -83,7 +85,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-pub(crate) use untested::Untested;
+pub(crate) use untested::{Untested, unknown_servers};
 
 /// The path by which a set is read from standard input.
 #[doc(hidden)]

@@ -1,6 +1,9 @@
 //! What can be asked of one object.
 
-use super::{Object, ObjectKey, Place, pointer};
+use super::{
+    Object, ObjectKey, Place,
+    pointer::{self, field},
+};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -22,13 +25,13 @@ impl Object {
     /// `Deployment`; empty where it has none.
     #[must_use]
     pub fn kind(&self) -> &str {
-        self.json["kind"].as_str().unwrap_or_default()
+        field(&self.json, "kind").and_then(Value::as_str).unwrap_or_default()
     }
 
     /// `apps/v1`; empty where it has none.
     #[must_use]
     pub fn api_version(&self) -> &str {
-        self.json["apiVersion"].as_str().unwrap_or_default()
+        field(&self.json, "apiVersion").and_then(Value::as_str).unwrap_or_default()
     }
 
     /// `apps`; empty for the core group.
@@ -40,19 +43,23 @@ impl Object {
     /// `metadata.name`; empty where it has none.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.json["metadata"]["name"].as_str().unwrap_or_default()
+        self.metadata("name")
     }
 
     /// `metadata.namespace`; empty where it has none.
     #[must_use]
     pub fn namespace(&self) -> &str {
-        self.json["metadata"]["namespace"].as_str().unwrap_or_default()
+        self.metadata("namespace")
+    }
+
+    fn metadata(&self, key: &str) -> &str {
+        field(&self.json, "metadata").and_then(|metadata| field(metadata, key)?.as_str()).unwrap_or_default()
     }
 
     /// The value at a JSON pointer.
     #[must_use]
     pub fn at(&self, pointer: &str) -> Option<&Value> {
-        self.json.pointer(pointer)
+        pointer::get(&self.json, pointer)
     }
 
     /// The string at a JSON pointer.

@@ -46,8 +46,26 @@ pub fn dotted(value: &Value, pointer: &str) -> String {
     words
 }
 
+/// As [`Value::pointer`], which copies each token twice.
+pub(crate) fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
+    let mut tokens = pointer.split('/');
+    tokens.next().filter(|before| before.is_empty())?;
+    tokens.try_fold(root, step)
+}
+
 fn step<'v>(value: &'v Value, token: &str) -> Option<&'v Value> {
-    value.pointer(&format!("/{token}"))
+    match value {
+        Value::Object(_) if !token.contains('~') => field(value, token),
+        Value::Object(_) => field(value, &unescape(token)),
+        _ if token.starts_with(['+', '0']) && token.len() > 1 => None,
+        _ => value.get(token.parse::<usize>().ok()?),
+    }
+}
+
+/// A field of a map. Comparing a few keys is faster than hashing one.
+pub(super) fn field<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
+    let fields = value.as_object()?;
+    if fields.len() > 16 { fields.get(key) } else { fields.iter().find_map(|(own, value)| (own == key).then_some(value)) }
 }
 
 /// Puts a value at a pointer, making the maps above it where they are missing; `-` as last token appends to a list.
@@ -83,7 +101,7 @@ pub fn set(root: &mut Value, pointer: &str, value: Value) -> bool {
 
 /// Takes a map's entry or a list's item away and gives it back.
 pub fn remove(root: &mut Value, pointer: &str) -> Option<Value> {
-    let (above, token) = pointer.rsplit_once('/')?;
+    let (above, token) = get(root, pointer).and_then(|_| pointer.rsplit_once('/'))?;
     match root.pointer_mut(above)? {
         Value::Object(map) => map.shift_remove(&unescape(token)),
         Value::Array(items) => {
@@ -97,7 +115,18 @@ pub fn remove(root: &mut Value, pointer: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
     use serde_json::json;
+
+    proptest! {
+        #![proptest_config(crate::seeded(2000))]
+
+        #[test]
+        fn get_finds_what_serde_finds(pointer in "a?(/(a|b|0|1|01|[+]1|-|c~1d|~0|)){0,3}") {
+            let value = json!({ "a": [{ "b": 1, "0": 2 }, [3, 4]], "c/d": { "~": 5, "": 6 }, "": { "a": null } });
+            prop_assert_eq!(get(&value, &pointer), value.pointer(&pointer));
+        }
+    }
 
     #[test]
     fn missing_maps_are_made_on_the_way() {

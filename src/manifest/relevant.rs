@@ -3,9 +3,11 @@
 mod namespace;
 mod system;
 
-use super::{ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in, json::text, selector, stand_in::nearly::is_nearly};
+use super::{
+    Index, ManifestSet, Object, ObjectKey, Roles, Workload, index::POD_NAME, is_built_in, json::text, selector, stand_in::nearly::is_nearly,
+};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// So many kinds are named of what is left alone.
 const NAMED: usize = 5;
@@ -25,24 +27,8 @@ impl ManifestSet {
     /// The objects that Redis needs; all of them where nothing runs Redis.
     #[must_use]
     pub fn relevant(&self, roles: &Roles) -> Relevant {
-        let servers: BTreeSet<&ObjectKey> = roles.servers().map(|server| &server.id.workload).collect();
-        if servers.is_empty() {
-            return Relevant { set: self.clone(), left_alone: None, missing: BTreeSet::new() };
-        }
-        let namespaces: BTreeSet<&str> = servers.iter().map(|server| server.namespace.as_str()).collect();
-        let others = roles.exporters.iter().map(|exporter| &exporter.id).chain(roles.clients.iter().map(|client| &client.id));
-        let mut needed = Needed::of(self);
-        for workload in servers.into_iter().chain(others.map(|id| &id.workload)) {
-            needed.workload(workload);
-        }
-        for proxy in roles.proxies(self) {
-            needed.workload(&proxy.id.workload);
-        }
-        let jobs = self.workloads().filter(|job| namespaces.contains(job.object.namespace()) && sets_redis_up(job));
-        for job in jobs {
-            needed.workload(&job.object.key());
-        }
-        needed.around();
+        let index = Index::of(self);
+        let needed = Needed::of(&index, roles);
         let is_needed = |(index, _): &(usize, &Object)| needed.indices.contains(index);
         let (kept, rest): (Vec<_>, Vec<_>) = self.objects.iter().enumerate().partition(is_needed);
         let objects = kept.into_iter().map(|(_, object)| object.clone()).collect();
@@ -64,6 +50,13 @@ impl ManifestSet {
             }
         }
         idle.into_values().map(|index| (index, &self.objects[index])).collect()
+    }
+}
+
+impl Index<'_> {
+    /// The objects of [`ManifestSet::relevant`], without copying them.
+    pub(crate) fn relevant(&self, roles: &Roles) -> impl Iterator<Item = &Object> {
+        Needed::of(self, roles).indices.into_iter().map(|index| &self.all.objects[index])
     }
 }
 
@@ -91,17 +84,36 @@ pub(crate) fn left_alone<'k>(rest: impl Iterator<Item = &'k str>) -> Option<Stri
 
 /// What has been found to be needed so far.
 struct Needed<'s> {
-    set: &'s ManifestSet,
-    by_key: HashMap<ObjectKey, usize>,
+    set: &'s Index<'s>,
     indices: BTreeSet<usize>,
     /// Secrets, ConfigMaps and claims that no file holds: another object may make them, or their names have a typing error.
     missing: BTreeSet<ObjectKey>,
 }
 
 impl<'s> Needed<'s> {
-    fn of(set: &'s ManifestSet) -> Self {
-        let by_key = set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
-        Self { set, by_key, indices: BTreeSet::new(), missing: BTreeSet::new() }
+    fn new(set: &'s Index<'s>) -> Self {
+        Self { set, indices: BTreeSet::new(), missing: BTreeSet::new() }
+    }
+
+    /// What Redis needs; everything if nothing runs Redis.
+    fn of(set: &'s Index<'s>, roles: &Roles) -> Self {
+        let mut needed = Self::new(set);
+        let namespaces: BTreeSet<&str> = roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
+        if namespaces.is_empty() {
+            needed.indices.extend(0..set.all.objects.len());
+            return needed;
+        }
+        let proxies = roles.proxies(set);
+        let servers = roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
+        let others = roles.exporters.iter().map(|exporter| &exporter.id).chain(roles.clients.iter().map(|client| &client.id));
+        for id in servers.chain(others) {
+            needed.workload(&id.workload);
+        }
+        for job in set.all.workloads().filter(|job| sets_redis_up(job) && namespaces.contains(job.object.namespace())) {
+            needed.workload(&job.object.key());
+        }
+        needed.around();
+        needed
     }
 
     /// Takes an object by its name; whether it is new.
@@ -109,14 +121,13 @@ impl<'s> Needed<'s> {
         if name.is_empty() {
             return None;
         }
-        let key = ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };
-        let Some(&index) = self.by_key.get(&key) else {
+        let Some(index) = self.set.position(kind, namespace, name) else {
             if matches!(kind, "Secret" | "ConfigMap" | "PersistentVolumeClaim") {
-                self.missing.insert(key);
+                self.missing.insert(ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() });
             }
             return None;
         };
-        self.indices.insert(index).then(|| &self.set.objects[index])
+        self.indices.insert(index).then(|| &self.set.all.objects[index])
     }
 
     /// Takes a workload with everything that its pods refer to by name.
@@ -168,45 +179,48 @@ impl<'s> Needed<'s> {
         self.take("StorageClass", "", class);
         self.take("PersistentVolume", "", text(claim, "/volumeName"));
         let set = self.set;
-        for volume in set.of_kind("PersistentVolume").filter(|volume| text(&volume.json, "/spec/storageClassName") == class) {
+        for volume in set.of_kind("PersistentVolume", "").iter().filter(|volume| text(&volume.json, "/spec/storageClassName") == class) {
             self.take("PersistentVolume", "", volume.name());
         }
     }
 
     /// Takes what selects the pods of the workloads, or makes something for them.
     fn around(&mut self) {
-        let workloads: Vec<Workload<'s>> = self.indices.iter().filter_map(|&index| Workload::of(&self.set.objects[index])).collect();
-        let makes = |object: &Object, name: &str| {
-            let is_meant =
-                |missing: &ObjectKey| missing.kind == "Secret" && missing.name == name && missing.namespace == object.namespace();
-            !is_built_in(object.api_version()) && self.missing.iter().any(is_meant)
+        let workloads: Vec<Workload<'s>> = self.indices.iter().filter_map(|&index| Workload::of(&self.set.all.objects[index])).collect();
+        let namespaces: HashSet<&str> = workloads.iter().map(|workload| workload.object.namespace()).collect();
+        let keys: HashSet<ObjectKey> = workloads.iter().map(|workload| workload.object.key()).collect();
+        let mut accounts = HashSet::new();
+        for workload in &workloads {
+            let own = workload.object.str_at(&format!("{}/serviceAccountName", workload.pod_spec())).filter(|name| !name.is_empty());
+            accounts.extend([workload.object.namespace(), ""].map(|namespace| (namespace, own.unwrap_or("default"))));
+        }
+        let missing = |kind: &'s str, namespace: &'s str| {
+            let first = ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: String::new() };
+            self.missing.range(first..).take_while(move |key| key.kind == kind && key.namespace == namespace).map(|key| key.name.as_str())
         };
-        let idle = self.set.idle_claims();
-        for (index, object) in self.set.objects.iter().enumerate() {
-            let mut near = workloads.iter().filter(|workload| workload.object.namespace() == object.namespace());
+        let makes = |object: &'s Object, name: &str| {
+            !is_built_in(object.api_version()) && missing("Secret", object.namespace()).any(|missing| missing == name)
+        };
+        let idle = self.set.all.idle_claims();
+        for (index, object) in self.set.all.objects.iter().enumerate() {
+            let near = || self.set.candidates(object).iter().filter(|workload| keys.contains(&workload.object.key()));
             let selector = |pointer: &str| object.at(pointer).cloned().unwrap_or_else(|| Value::Object(serde_json::Map::new()));
             let is_needed = match object.kind() {
-                "Service" => near.any(|workload| leads_to(object, workload)),
-                "PodDisruptionBudget" => near.any(|workload| selector::matches(&selector("/spec/selector"), workload.labels())),
+                "Service" => near().any(|workload| leads_to(object, workload)),
+                "PodDisruptionBudget" => near().any(|workload| selector::matches(&selector("/spec/selector"), workload.labels())),
                 // They bound what runs in their namespace.
-                "ResourceQuota" | "LimitRange" => near.next().is_some(),
-                "NetworkPolicy" => near.any(|workload| selector::matches(&selector("/spec/podSelector"), workload.labels())),
+                "ResourceQuota" | "LimitRange" => namespaces.contains(object.namespace()),
+                "NetworkPolicy" => near().any(|workload| selector::matches(&selector("/spec/podSelector"), workload.labels())),
                 "StorageClass" => ["storageclass.kubernetes.io", "storageclass.beta.kubernetes.io"]
                     .iter()
                     .any(|group| text(&object.json, &format!("/metadata/annotations/{group}~1is-default-class")) == "true"),
-                "RoleBinding" | "ClusterRoleBinding" => object.items_at("/subjects").any(|(_, subject)| {
-                    workloads.iter().any(|workload| {
-                        let own = text(&workload.object.json, &format!("{}/serviceAccountName", workload.pod_spec()));
-                        let own = if own.is_empty() { "default" } else { own };
-                        text(subject, "/name") == own && [workload.object.namespace(), ""].contains(&text(subject, "/namespace"))
-                    })
-                }),
+                "RoleBinding" | "ClusterRoleBinding" => object
+                    .items_at("/subjects")
+                    .any(|(_, subject)| accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))),
                 // What was meant must be there to be told.
                 kind @ ("Secret" | "ConfigMap" | "PersistentVolumeClaim") => {
-                    (idle.contains_key(&index) && near.next().is_some())
-                        || self.missing.iter().any(|missing| {
-                            missing.kind == kind && missing.namespace == object.namespace() && is_nearly(&missing.name, object.name())
-                        })
+                    (idle.contains_key(&index) && namespaces.contains(object.namespace()))
+                        || missing(kind, object.namespace()).any(|missing| is_nearly(missing, object.name()))
                 }
                 _ => {
                     makes(object, object.name())
@@ -218,7 +232,7 @@ impl<'s> Needed<'s> {
             }
         }
         let set = self.set;
-        for object in self.indices.clone().into_iter().map(|index| &set.objects[index]) {
+        for object in self.indices.clone().into_iter().map(|index| &set.all.objects[index]) {
             if object.kind().ends_with("RoleBinding") {
                 let kind = text(&object.json, "/roleRef/kind");
                 let namespace = if kind == "ClusterRole" { "" } else { object.namespace() };
@@ -231,7 +245,7 @@ impl<'s> Needed<'s> {
 /// Whether a Service leads to pods of the workload, or to one of them by its name.
 pub(super) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
     let Some(mut wanted) = service.at("/spec/selector").and_then(Value::as_object).cloned() else { return false };
-    if let Some(pod) = wanted.remove("statefulset.kubernetes.io/pod-name") {
+    if let Some(pod) = wanted.remove(POD_NAME) {
         let set = pod.as_str().and_then(|pod| pod.rsplit_once('-')).map(|(set, _)| set);
         if workload.object.kind() != "StatefulSet" || set != Some(workload.object.name()) {
             return false;

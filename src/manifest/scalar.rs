@@ -19,7 +19,7 @@ pub(super) fn resolve(text: &str) -> Option<Value> {
 
 /// Whether YAML 1.2, and most readers, take this for a word rather than for a boolean.
 pub(super) fn is_old_boolean(text: &str) -> bool {
-    matches!(resolve(text), Some(Value::Bool(_))) && !matches!(text, "true" | "True" | "TRUE" | "false" | "False" | "FALSE")
+    text.len() < "true".len() && matches!(resolve(text), Some(Value::Bool(_)))
 }
 
 fn number(text: &str) -> Option<Value> {

@@ -2,7 +2,7 @@
 
 use super::{Place, pointer};
 use serde_json::{Map, Value};
-use std::{collections::BTreeMap, path::PathBuf, rc::Rc, sync::Arc};
+use std::{path::PathBuf, rc::Rc, sync::Arc};
 
 /// Levels of nesting, aliases followed.
 pub(super) const MAX_DEPTH: usize = 128;
@@ -84,7 +84,7 @@ impl Budget {
         &mut self,
         node: &Node,
         pointer: &mut String,
-        places: &mut BTreeMap<String, Place>,
+        places: &mut Vec<(String, Place)>,
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
         if self.nodes + node.weight > MAX_NODES {
@@ -110,7 +110,7 @@ impl Budget {
                 let mut list = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
                     pointer.push_str(&format!("/{index}"));
-                    places.insert(pointer.clone(), item.mark.place(file));
+                    places.push((pointer.clone(), item.mark.place(file)));
                     list.push(self.expand(item, pointer, places, file)?);
                     pointer.truncate(length);
                 }
@@ -120,8 +120,12 @@ impl Budget {
                 let mut map = Map::with_capacity(entries.len());
                 for (key, value) in entries {
                     pointer.push('/');
-                    pointer.push_str(&pointer::escape(&key.text));
-                    places.insert(pointer.clone(), key.mark.place(file));
+                    if key.text.contains(['~', '/']) {
+                        pointer.push_str(&pointer::escape(&key.text));
+                    } else {
+                        pointer.push_str(&key.text);
+                    }
+                    places.push((pointer.clone(), key.mark.place(file)));
                     map.insert(key.text.to_string(), self.expand(value, pointer, places, file)?);
                     pointer.truncate(length);
                 }

@@ -1,7 +1,8 @@
 //! Finds what is a Redis, or may be one, and cannot run here, so that no report passes over it.
 
-use super::{ManifestSet, Object, Place, Roles, Workload, is_built_in, json};
+use super::{Index, ManifestSet, Object, Place, Roles, Workload, is_built_in, json};
 use sha2::{Digest as _, Sha256};
+use std::collections::HashSet;
 
 /// Servers that speak the protocol of Redis and are configured differently.
 const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
@@ -26,8 +27,8 @@ impl Untested {
     }
 }
 
-/// The operators' resources without their workloads, and the servers with an unknown image.
-pub(super) fn of(set: &ManifestSet) -> Vec<Untested> {
+/// The operators' resources without their workloads. The set must still have its owner references.
+pub(super) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
     let is_owned_by = |owner: &Object, object: &Object| {
         let owners = json::list(&object.json, "/metadata/ownerReferences");
         Workload::of(object).is_some() && owners.iter().any(|known| known["kind"] == owner.kind() && known["name"] == owner.name())
@@ -40,7 +41,7 @@ pub(super) fn of(set: &ManifestSet) -> Vec<Untested> {
         let reason = format!("it is made by an operator, which does not run here; give the objects that the operator makes: {export}");
         Untested::of(object, object.place.clone(), reason)
     });
-    resources.chain(unknown_servers(set)).collect()
+    resources.collect()
 }
 
 fn is_of_an_operator(object: &Object) -> bool {
@@ -49,23 +50,22 @@ fn is_of_an_operator(object: &Object) -> bool {
     is_redis && !is_built_in(object.api_version()) && !["user", "backup", "restore", "acl"].iter().any(|word| kind.contains(word))
 }
 
-fn unknown_servers(set: &ManifestSet) -> Vec<Untested> {
-    let containers = set.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
+/// The containers that may be a Redis, and whose image is unknown.
+pub(crate) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
+    let containers = index
+        .all
+        .workloads()
+        .filter(|workload| workload.lasts() && !workload.object.is_of_compose())
+        .flat_map(|workload| workload.containers());
     let suspects = containers.filter(|container| {
         let is_named = |names: &[&str]| names.iter().any(|name| container.image().base().contains(name));
         !container.init && !is_named(&RELAYS) && (container.ports().contains(&6379) || OTHER_SERVERS.contains(&container.image().base()))
     });
-    let mut suspects: Vec<_> = suspects.collect();
-    if suspects.is_empty() {
-        return Vec::new();
-    }
-    let roles = Roles::of(set);
-    let proxies = roles.proxies(set);
+    let proxies = roles.proxies(index);
     // An application that only declares the port of its Redis is a client.
     let known = roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
-    let known: Vec<_> = known.chain(roles.clients.iter().map(|client| &client.id)).map(|id| &id.workload).collect();
-    suspects.retain(|container| !known.contains(&&container.workload.object.key()));
-    let untested = suspects.iter().map(|container| {
+    let known: HashSet<_> = known.chain(roles.clients.iter().map(|client| &client.id)).map(|id| &id.workload).collect();
+    let untested = suspects.filter(|container| !known.contains(&container.workload.object.key())).map(|container| {
         let (object, image) = (container.workload.object, json::text(container.json, "/image"));
         let reason = format!("{image} may be a Redis server, but its image is unknown; if it is one, name the server in `command`");
         Untested::of(object, object.place_of(&format!("{}/image", container.pointer)), reason)

@@ -57,10 +57,10 @@ pub(super) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
             Event::DocumentEnd => {
                 if let Some(root) = composer.root.take() {
                     let place = Place { file: file.clone(), line: root.mark.line.max(began.line), column: root.mark.column.max(1) };
-                    let mut places = BTreeMap::new();
+                    let mut places = Vec::new();
                     let json = budget.expand(&root, &mut String::new(), &mut places, file)?;
                     if !json.is_null() {
-                        documents.push(Object { json, places, place });
+                        documents.push(Object { json, places: places.into_iter().collect(), place });
                     }
                 }
             }
@@ -244,12 +244,12 @@ impl Composer<'_> {
 
     /// Resolves `<<` and keys given twice in the order of the text: as kubectl's parser has it, what comes later overwrites what stands before it.
     fn merge(&mut self, entries: Vec<(Key, Rc<Node>)>) -> Result<Vec<(Key, Rc<Node>)>, YamlError> {
-        let mut seen: HashMap<Rc<str>, Mark> = HashMap::new();
+        let mut seen: BTreeMap<&str, Mark> = BTreeMap::new();
         let mut overwrites = false;
         for (key, value) in &entries {
             if key.merge {
                 overwrites = true;
-            } else if let Some(first) = seen.insert(key.text.clone(), value.mark) {
+            } else if let Some(first) = seen.insert(&key.text, value.mark) {
                 overwrites = true;
                 let ignored = first.place(self.file);
                 let words = format!("\"{}\" is given twice: this value counts, the one at {ignored} is ignored", key.text);

@@ -297,7 +297,6 @@ mod tests {
     use proptest::{
         prelude::*,
         sample::{Index, select},
-        test_runner::RngSeed,
     };
     use rstest::rstest;
 
@@ -350,7 +349,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(2000))]
 
         #[test]
         fn any_query_gives_the_selectors_that_it_was_made_of_and_no_part_of_one_panics((query, expected) in any_query(), cut: Index) {

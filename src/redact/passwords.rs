@@ -8,7 +8,10 @@ use super::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
 use serde_json::Value;
-use std::{collections::BTreeSet, sync::LazyLock};
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::LazyLock,
+};
 
 /// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`. The `$x` in `pa$x` is part of a password.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
@@ -29,6 +32,8 @@ static FILE_OR_ADDRESS: LazyLock<Regex> = LazyLock::new(|| expression(r"[\s:]|\.
 #[derive(Default)]
 pub(super) struct Search {
     candidates: Vec<Candidate>,
+    /// Most fields of a set repeat: each name with each text is searched once.
+    searched: HashMap<String, HashSet<String>>,
     /// Values of Secrets, which are secret whatever they look like.
     pub(super) of_secrets: Vec<Vec<u8>>,
 }
@@ -53,8 +58,9 @@ impl Search {
                 if let (Some(command), Some(args)) = (value["command"].as_array(), value["args"].as_array()) {
                     self.arguments(command.iter().chain(args));
                 }
+                let kind = value["kind"].as_str();
                 for (key, field) in fields {
-                    match (value["kind"].as_str(), key.as_str()) {
+                    match (kind, key.as_str()) {
                         (Some("Secret"), "data" | "stringData") => self.entries(field, key == "data", true),
                         (_, "binaryData") => self.entries(field, true, false),
                         (_, "value") => self.value(variable, field),
@@ -87,6 +93,10 @@ impl Search {
     }
 
     fn field(&mut self, name: &str, text: &str) {
+        if self.searched.get(name).is_some_and(|texts| texts.contains(text)) {
+            return;
+        }
+        self.searched.entry(name.to_owned()).or_default().insert(text.to_owned());
         if let Ok(json @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) {
             return self.value(name, &json);
         }

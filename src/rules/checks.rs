@@ -4,7 +4,7 @@
 mod tests;
 
 use crate::{
-    manifest::{ManifestSet, Object, Roles, roles::Sentinel},
+    manifest::{Index, Object, Roles, roles::Sentinel},
     rules::{Facts, Rule, add, explanation::Explanation},
     survival::Severity,
     verdict::finding::Finding,
@@ -12,7 +12,7 @@ use crate::{
 use serde_json::Value;
 
 /// The predictions for each Redis of a set.
-pub(crate) fn check(set: &ManifestSet, roles: &Roles) -> Vec<Finding> {
+pub(crate) fn check(set: &Index<'_>, roles: &Roles) -> Vec<Finding> {
     let mut all = Vec::new();
     for redis in roles.redis.iter().filter(|redis| redis.server.replicas != Some(0)) {
         let (facts, mut findings) = (Facts { set, roles, redis }, Vec::new());

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{
-        Container, ManifestSet, Object, Place, Roles, Workload,
+        Container, Index, Object, Place, Roles, Workload,
         roles::{self, Server, Setting},
     },
     rules::logs,
@@ -14,7 +14,7 @@ use crate::{
 
 /// The manifests of one run.
 pub(crate) struct Facts<'a> {
-    pub(crate) set: &'a ManifestSet,
+    pub(crate) set: &'a Index<'a>,
     pub(crate) roles: &'a Roles,
     /// The Redis under test.
     pub(crate) redis: &'a roles::Redis,
@@ -51,7 +51,7 @@ impl<'a> Facts<'a> {
 
     /// A Service by its name, preferably in the namespace under test.
     pub(super) fn service(&self, name: &str) -> Option<&'a Object> {
-        let named = self.set.of_kind("Service").filter(|service| service.name() == name);
+        let named = self.set.all.of_kind("Service").filter(|service| service.name() == name);
         named.min_by_key(|service| service.namespace() != self.redis.server.id.workload.namespace)
     }
 
@@ -128,8 +128,7 @@ impl<'a> Facts<'a> {
 
     /// Names a claim that nothing mounts, which was most likely meant for the data. Empty if there is none.
     pub(super) fn unused_claim(&self, server: &Server) -> String {
-        let claim = self.set.idle_claims().into_values().find(|claim| claim.namespace() == server.id.workload.namespace);
-        claim.map_or_else(String::new, |claim| {
+        self.set.idle_claim(&server.id.workload.namespace).map_or_else(String::new, |claim| {
             format!("; claim {} is mounted by nothing ({}:{})", claim.name(), claim.place.file.display(), claim.place.line)
         })
     }

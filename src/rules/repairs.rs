@@ -1,24 +1,40 @@
 //! Turns a finding into edits, and has the edits that several rules share.
 
 use crate::{
-    manifest::{Edit, ManifestSet, Place, Roles, roles::Server},
+    manifest::{Edit, Index, ManifestSet, Place, Roles, roles::Server},
     rules::{Facts, Rule},
     verdict::finding::Finding,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The edits that may remove a finding; `None` if its rule knows none for these manifests.
 pub(crate) fn repair(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
-    if let Some(place) = finding.values_key.as_ref().and(finding.place.as_ref()) {
-        // The chart's templates are not the user's. Of the values that decide a finding, only a switch has an evident alternative.
-        let switch = |from: &str, to| Edit::replace(place, ":", from, to);
-        let line = std::fs::read_to_string(&*place.file).ok()?.lines().nth(usize::try_from(place.line).ok()?.checked_sub(1)?)?.to_owned();
-        return [("false", "true"), ("true", "false")]
-            .into_iter()
-            .find(|(from, _)| line.contains(&format!(": {from}")))
-            .map(|(from, to)| vec![switch(from, to)]);
+    let edits = of_rule(set, finding);
+    match finding.values_key.as_ref().and(finding.place.as_ref()) {
+        Some(place) => in_values(place, &edits.unwrap_or_default()).map(|edit| vec![edit]),
+        None => edits,
     }
-    let roles = Roles::of(set);
+}
+
+/// The chart's templates are not the user's, so the value that decides changes: a switch flips, and another gets what the rule would write.
+fn in_values(place: &Place, edits: &[Edit]) -> Option<Edit> {
+    let text = std::fs::read_to_string(&*place.file).ok()?;
+    let (_, rest) = text.lines().nth(usize::try_from(place.line).ok()?.checked_sub(1)?)?.split_once(": ")?;
+    let old = rest.split(" #").next()?.trim().trim_matches(['"', '\'']);
+    let new = match edits {
+        _ if rest.contains(": false") || old == "false" => return Some(Edit::replace(place, ":", "false", "true")),
+        _ if rest.contains(": true") || old == "true" => return Some(Edit::replace(place, ":", "true", "false")),
+        [Edit::Replace { from, to, .. }] if old.contains(from) => old.replacen(from, to, 1),
+        [Edit::Set { keys, value: Value::String(text), .. }] if keys.is_empty() => text.clone(),
+        [Edit::Set { keys, value: Value::Number(number), .. }] if keys.is_empty() => number.to_string(),
+        _ => return None,
+    };
+    (!old.is_empty()).then(|| Edit::replace(place, ":", old, new))
+}
+
+fn of_rule(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
+    let set = &Index::of(set);
+    let roles = Roles::of_index(set);
     let namespace = |server: &Server| format!(" {}/", server.id.workload.namespace);
     let is_subject = |server: &Server| server.id.workload.to_string() == finding.subject;
     let repair = Rule::all().find(|rule| rule.id == finding.id)?.repair?;
@@ -40,8 +56,42 @@ impl Facts<'_> {
         Some(Edit::set(self.object()?, &format!("{}/{field}", self.workload(&self.redis.server)?.pod_spec()), value))
     }
 
-    /// The last line of a command or script that starts this server.
-    pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
+    /// Appends to a list of its workload, which may be missing.
+    pub(super) fn push(&self, pointer: &str, value: Value) -> Option<Edit> {
+        let object = self.object()?;
+        Some(match object.at(pointer) {
+            Some(Value::Array(_)) => Edit::Push { place: object.place_of(pointer), values: vec![value] },
+            _ => Edit::set(object, pointer, vec![value]),
+        })
+    }
+
+    /// A claim for the data.
+    pub(super) fn new_claim(name: &str) -> Value {
+        json!({"metadata": {"name": name}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+    }
+
+    /// A volume of this name on a claim that nothing mounts, or else on a new claim, with the edits that the claim needs.
+    pub(super) fn claim_volume(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
+        let object = self.object()?;
+        let volume = |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
+        // A rolling update would start a second Redis on the claim.
+        let rolls = object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate");
+        let mut edits = Vec::from_iter(rolls.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"}))));
+        if let Some(idle) = self.set.idle_claim(object.namespace()) {
+            return Some((volume(idle.name()), edits));
+        }
+        let claim = format!("{}-data", object.name());
+        let mut new = Self::new_claim(&claim);
+        if object.places.contains_key("/metadata/namespace") {
+            new["metadata"]["namespace"] = object.namespace().into();
+        }
+        let new = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": new["metadata"], "spec": new["spec"]});
+        edits.push(Edit::Document { place: object.place.clone(), object: new });
+        Some((volume(&claim), edits))
+    }
+
+    /// The lines of a command or script that start this server. Those of a script have no column.
+    pub(super) fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let is_sentinel = self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id);
         let starts = |line: &str| {
             let has = |endings: &[&str]| line.split_whitespace().any(|word| endings.iter().any(|end| word.ends_with(end)));
@@ -50,8 +100,13 @@ impl Facts<'_> {
         };
         let mut lines = self.lines(server);
         lines.retain(|(line, _)| starts(line));
+        lines
+    }
+
+    /// The shortest of them, preferably of a script.
+    pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
         // The words of a list are also there joined, after the words themselves.
-        lines.into_iter().rev().max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
+        self.start_lines(server).into_iter().rev().max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
     }
 
     /// Whether a shell runs the line that starts this server, so that more lines can go above it.
@@ -89,9 +144,14 @@ impl Facts<'_> {
             None => Edit::set(object, &format!("{}/{name}", container.pointer), values),
         };
         let Some((line, place)) = self.start_line(server) else { return Some(in_list) };
-        let line = line.trim_end_matches(['\\', '&', ';', ' ']);
-        let in_line = Edit::replace(&place, "", line, format!("{line} {}", words.join(" ")));
+        let in_line = Self::append(&line, &place, &words.join(" "));
         Some(if place.column == 0 { in_line } else { Edit::FirstOf(vec![in_line, in_list]) })
+    }
+
+    /// Appends to the command on a line.
+    pub(super) fn append(line: &str, place: &Place, words: &str) -> Edit {
+        let line = line.trim_end_matches(['\\', '&', ';', ' ']);
+        Edit::replace(place, "", line, format!("{line} {words}"))
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.

@@ -28,14 +28,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let needed = facts.set.relevant(facts.roles).set;
+    let needed: Vec<&Object> = facts.set.relevant(facts.roles).collect();
     let mut edits = Vec::new();
-    for object in &needed.objects {
+    for object in &needed {
         for refusal in object.refusals() {
             let Some(value) = accepted(object, &refusal) else { continue };
             // Selectors, Services and probes refer to labels and ports by their text.
             let is_name = value.is_string() && (refusal.pointer.contains("/ports/") || refusal.pointer.contains("abels/"));
-            for other in needed.objects.iter().filter(|_| is_name) {
+            for other in needed.iter().filter(|_| is_name) {
                 let refers = |at: &&String| ["/targetPort", "/port"].iter().any(|end| at.ends_with(end)) || at.contains("/selector/");
                 let same = other.places.keys().filter(refers).filter(|at| other.at(at) == object.at(&refusal.pointer));
                 edits.extend(same.map(|at| Edit::set(other, at, value.clone())));

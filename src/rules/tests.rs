@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    manifest::{ManifestSet, Roles, pointer},
+    manifest::{Index, ManifestSet, Roles, pointer},
     survival::view::{Problem, ProblemKind as Kind},
 };
 use rstest::rstest;
@@ -78,7 +78,12 @@ fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding
     }
     let severity = |kind| if kinds.last() == Some(kind) { Severity::Error } else { Severity::Warning };
     let symptoms: Vec<_> = kinds.iter().map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() }).collect();
-    diagnose(&Facts { set: &set, roles: &roles, redis: &roles.redis[0] }, &serde_json::from_value(observation).unwrap(), &symptoms).findings
+    diagnose(
+        &Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0] },
+        &serde_json::from_value(observation).unwrap(),
+        &symptoms,
+    )
+    .findings
 }
 
 fn ids(findings: &[Finding]) -> Vec<&str> {
@@ -110,7 +115,9 @@ const NOT_PROMOTED: SymptomKind = SymptomKind::NotPromoted { fault: 0 };
 #[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH"]}))]
 #[case("cause-unknown", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH", "Finished with success"]}))]
 #[case("replica-cannot-connect", problem(Kind::ReplicaNotSynced), json!({"REDIS/state/redis/follows": "a"}))]
-#[case("replica-follows-old-master", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s",
+#[case("cause-unknown", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s",
+    "/after/view/members/1/state": {"redis": {"follows": "c"}}}))]
+#[case("replica-follows-old-master", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s", "/faults/0/master": "s",
     "/after/view/members/1/state": {"redis": {"follows": "c"}}}))]
 #[case("no-master", problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}))]
 #[case("too-few-replicas-to-write", problem(Kind::RefusesWrites), json!({"REDIS/state/redis/refuses": "NOREPLICAS"}))]
@@ -166,4 +173,34 @@ fn a_claim_is_new_only_if_its_name_changed(#[case] claim: &str, #[case] is_new: 
     });
     let found = findings(PASSWORD, &changes, &[LOST]);
     assert_eq!(ids(&found).contains(&"volume-replaced"), is_new, "{found:?}");
+}
+
+#[test]
+fn each_start_in_a_script_is_made_to_follow_the_current_master() {
+    let text = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis}
+spec:
+  serviceName: redis
+  replicas: 3
+  template:
+    spec:
+      containers:
+      - {name: sentinel, image: redis, command: [sh, -c, 'echo sentinel monitor m redis-0.redis 6379 2 > /s.conf; redis-sentinel /s.conf']}
+      - name: redis
+        image: redis
+        command:
+        - sh
+        - -c
+        - |
+          if [ $HOSTNAME = redis-0 ]; then
+            exec redis-server --appendonly yes
+          fi
+          exec redis-server --replicaof redis-0.redis 6379
+";
+    let finding = crate::rules::failed_start("StatefulSet default/redis".into(), String::new(), None);
+    let edits = crate::rules::repair(&ManifestSet::parse(text, "a.yaml").unwrap(), &Finding { id: "second-master".into(), ..finding });
+    let fixed = crate::manifest::Edit::apply(text, &edits.unwrap()).unwrap();
+    assert_eq!((fixed.matches("get-master-addr-by-name m").count(), fixed.matches(" ${role:-}\n").count()), (2, 2), "{fixed}");
 }

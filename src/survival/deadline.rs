@@ -178,7 +178,7 @@ impl Progress {
 mod tests {
     use super::*;
     use crate::survival::{topology::Expected, view::Redis};
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     const TIMEOUTS: Timeouts = Timeouts { slack: 15_000, probes: 2000, grace: 30_000, detection: 5000, replication: 60_000 };
 
@@ -202,7 +202,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(256))]
 
         #[test]
         fn every_wait_ends(cycle in prop::collection::vec(0..4usize, 1..6)) {

@@ -102,7 +102,7 @@ pub(super) fn monitor(master: &BTreeMap<String, String>, replicas: &Reply, senti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     #[rstest::rstest]
     #[case::has_replied("sentinel", 0, 400, true)]
@@ -115,7 +115,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(256))]
 
         #[test]
         fn a_cluster_node_is_read_back(ip in "(10\\.0\\.0\\.[0-9]|fd00::[0-9])?", host in "(,r-0)?", first in 0..8000u16, last in 8000..16384u16) {

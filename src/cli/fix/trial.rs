@@ -44,7 +44,8 @@ impl Trial {
         Ok(Self { verdict: Verdict { scenarios: report.into_verdict().scenarios, ..Verdict::default() }, ending })
     }
 
-    /// The findings that fail the run: errors, and the causes of losses at required events.
+    /// The findings that fail the run: errors, and the causes of losses at required events. Also what is predicted for a required event or
+    /// for one that ran: a run may miss it by luck, and the next `fix` would then change more.
     pub(super) fn failures(&self, required: &[Event]) -> Vec<Reported> {
         let (findings, survivals) = (self.verdict.findings(), self.verdict.survivals());
         let is_failed = |ids: &[usize]| {
@@ -54,7 +55,12 @@ impl Trial {
         let results = survivals.iter().flat_map(|redis| &redis.results);
         let lost = results.filter(|(event, result)| result.worst.loses() && (required.contains(event) || is_failed(&result.findings)));
         let causes: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(&findings)).collect();
-        let fails = |(index, reported): &(usize, &Reported)| reported.finding.severity == Severity::Error || causes.contains(index);
+        let is_predicted = |finding: &Finding| {
+            finding.basis == Basis::Predicted && finding.events.iter().any(|event| required.contains(event) || !event.is_on_request())
+        };
+        let fails = |(index, Reported { finding, .. }): &(usize, &Reported)| {
+            finding.severity == Severity::Error || causes.contains(index) || finding.accepted.is_none() && is_predicted(finding)
+        };
         findings.iter().enumerate().filter(fails).map(|(_, reported)| reported.clone()).collect()
     }
 

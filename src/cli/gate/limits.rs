@@ -2,7 +2,7 @@
 
 use super::sets::Set;
 use crate::{
-    manifest::{ManifestSet, Roles, roles::Redis},
+    manifest::{Index, ManifestSet, Roles, roles::Redis},
     verdict::survival::Event,
 };
 use serde_json::{Value, json};
@@ -17,10 +17,10 @@ fn deciding(event: Event, set: &ManifestSet, redis: &Redis) -> Value {
         Event::PowerCut => settings(&["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"]),
         // Without `maxmemory` the result is known at any limit, and a rule predicts it.
         Event::MemoryFull if redis.maxmemory() == Some(None) => Value::Null,
-        Event::MemoryFull => json!([settings(&["maxmemory", "maxmemory-policy"]), redis.memory_limit(set)]),
+        Event::MemoryFull => json!([settings(&["maxmemory", "maxmemory-policy"]), redis.memory_limit(&Index::of(set))]),
         Event::DiskFull => {
             let names = ["maxmemory", "auto-aof-rewrite-percentage", "auto-aof-rewrite-min-size", "stop-writes-on-bgsave-error"];
-            json!([settings(&names), redis.claim_size(set).map(|(bytes, _)| bytes)])
+            json!([settings(&names), redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes)])
         }
         Event::RestartAtCapacity => {
             let grace = id.pointer.rsplit_once("/containers/").and_then(|(pod, _)| field(format!("{pod}/terminationGracePeriodSeconds")));

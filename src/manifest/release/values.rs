@@ -122,10 +122,10 @@ pub(super) fn check(values: &Object) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(34), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(256))]
 
         #[test]
         fn each_key_of_a_set_argument_is_one_leaf(pairs in prop::collection::vec(("[a-z]{1,3}(\\.[a-z]{1,3}){0,2}", "[a-z=]{0,4}"), 1..4)) {

@@ -1,7 +1,7 @@
 //! Finds the objects that the scenarios of a system do not need. They also use applications and runbooks, so more is kept than Redis needs.
 
 use super::Needed;
-use crate::manifest::{ManifestSet, Object, ObjectKey, Roles, Workload, json::every_text};
+use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, json::every_text};
 use std::collections::BTreeSet;
 
 /// Kinds that start nothing, and that a runbook or a client may use by name.
@@ -11,7 +11,8 @@ impl ManifestSet {
     /// The objects that neither Redis, its clients nor these applications need. Empty if nothing runs Redis.
     pub(crate) fn unrelated(&self, roles: &Roles, applications: &[ObjectKey]) -> BTreeSet<ObjectKey> {
         let relevant = self.relevant(roles).set;
-        let mut needed = Needed::of(self);
+        let index = Index::of(self);
+        let mut needed = Needed::new(&index);
         let mut open: Vec<Workload<'_>> = relevant.workloads().collect();
         open.extend(self.workloads().filter(|workload| applications.contains(&workload.object.key()) || mentions_redis(workload)));
         let mut workloads = BTreeSet::new();
@@ -34,7 +35,8 @@ impl ManifestSet {
 
     /// The Secrets, ConfigMaps and claims that a workload refers to and the set does not have.
     pub(crate) fn missing_for(&self, workloads: impl IntoIterator<Item = ObjectKey>) -> BTreeSet<ObjectKey> {
-        let mut needed = Needed::of(self);
+        let index = Index::of(self);
+        let mut needed = Needed::new(&index);
         workloads.into_iter().for_each(|workload| needed.workload(&workload));
         needed.missing
     }

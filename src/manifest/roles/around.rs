@@ -1,7 +1,7 @@
 //! What belongs to a workload's pods by their labels: Services, budgets and policies.
 
 use super::Tls;
-use crate::manifest::{ManifestSet, Object, ObjectKey, Workload, selector, workload::number};
+use crate::manifest::{Index, Object, ObjectKey, Workload, index::POD_NAME, selector, workload::number};
 use serde_json::{Map, Value};
 
 /// A Service that leads to a container's port.
@@ -28,22 +28,21 @@ impl ServicePort {
 }
 
 /// The ports of Services through which one of a server's ports can be reached: the plain one, 0 where it has none, and that of TLS.
-pub(super) fn services_of_both(set: &ManifestSet, workload: &Workload<'_>, port: u16, tls: Option<&Tls>) -> Vec<ServicePort> {
+pub(super) fn services_of_both(set: &Index<'_>, workload: &Workload<'_>, port: u16, tls: Option<&Tls>) -> Vec<ServicePort> {
     let plain = if port == 0 { Vec::new() } else { services(set, workload, port, false) };
     plain.into_iter().chain(tls.into_iter().flat_map(|tls| services(set, workload, tls.port, true))).collect()
 }
 
 /// The ports of Services through which a pod port can be reached, on which TLS is spoken or not.
-pub(super) fn services(set: &ManifestSet, workload: &Workload<'_>, port: u16, tls: bool) -> Vec<ServicePort> {
+pub(super) fn services(set: &Index<'_>, workload: &Workload<'_>, port: u16, tls: bool) -> Vec<ServicePort> {
     services_by_labels(set, workload, workload.labels(), port, tls)
 }
 
 impl super::Server {
     /// The Services that select one pod of its StatefulSet by name, each with that pod.
-    pub(crate) fn pod_services(&self, set: &ManifestSet) -> Vec<(String, ServicePort)> {
-        const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+    pub(crate) fn pod_services(&self, set: &Index<'_>) -> Vec<(String, ServicePort)> {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return Vec::new() };
-        let named = set.of_kind("Service").filter_map(|service| service.json["spec"]["selector"][POD_NAME].as_str());
+        let named = set.selectors("Service", &workload).filter_map(|service| service.json["spec"]["selector"][POD_NAME].as_str());
         let (mut found, (port, tls)) = (Vec::new(), self.entrance());
         for pod in named.filter(|pod| pod.rsplit_once('-').is_some_and(|(name, _)| name == self.id.workload.name)) {
             let mut labels = workload.labels().clone();
@@ -55,9 +54,9 @@ impl super::Server {
     }
 }
 
-fn services_by_labels(set: &ManifestSet, workload: &Workload<'_>, labels: &Map<String, Value>, port: u16, tls: bool) -> Vec<ServicePort> {
+fn services_by_labels(set: &Index<'_>, workload: &Workload<'_>, labels: &Map<String, Value>, port: u16, tls: bool) -> Vec<ServicePort> {
     let mut found = Vec::new();
-    for service in set.of_kind("Service").filter(|service| service.namespace() == workload.object.namespace()) {
+    for service in set.selectors("Service", workload) {
         if !service.at("/spec/selector").is_some_and(|wanted| selector::selects(wanted, labels)) {
             continue;
         }
@@ -85,11 +84,9 @@ fn services_by_labels(set: &ManifestSet, workload: &Workload<'_>, labels: &Map<S
 }
 
 /// Objects of a kind whose label selector at `pointer` matches the pods.
-pub(super) fn selecting(set: &ManifestSet, workload: &Workload<'_>, kind: &str, pointer: &str) -> Vec<ObjectKey> {
-    let is_near = |object: &&Object| object.namespace() == workload.object.namespace();
+pub(super) fn selecting(set: &Index<'_>, workload: &Workload<'_>, kind: &str, pointer: &str) -> Vec<ObjectKey> {
     let empty = Value::Object(Map::new());
-    set.of_kind(kind)
-        .filter(is_near)
+    set.selectors(kind, workload)
         .filter(|object| selector::matches(object.at(pointer).filter(|selector| !selector.is_null()).unwrap_or(&empty), workload.labels()))
         .map(Object::key)
         .collect()

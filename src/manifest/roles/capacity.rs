@@ -1,7 +1,7 @@
 //! The sizes and times that the manifests give a Redis.
 
 use super::{Redis, Volume};
-use crate::manifest::{ManifestSet, Place, Quantity, Workload};
+use crate::manifest::{Index, Place, Quantity, Workload};
 
 impl Redis {
     /// `maxmemory`: `Some(None)` if it is not set, `None` if only the running container knows.
@@ -12,13 +12,13 @@ impl Redis {
     }
 
     /// The container's memory limit in bytes.
-    pub(crate) fn memory_limit(&self, set: &ManifestSet) -> Option<u64> {
+    pub(crate) fn memory_limit(&self, set: &Index<'_>) -> Option<u64> {
         let limit = set.get(&self.server.id.workload)?.at(&format!("{}/resources/limits/memory", self.server.id.pointer))?;
         Some(Quantity::of(limit).ok()?.units()).filter(|bytes| *bytes > 0)
     }
 
     /// The size of the claim under the data directory, and its line. `None` if no file states one.
-    pub(crate) fn claim_size(&self, set: &ManifestSet) -> Option<(u64, Place)> {
+    pub(crate) fn claim_size(&self, set: &Index<'_>) -> Option<(u64, Place)> {
         let workload = set.get(&self.server.id.workload).filter(|workload| !workload.is_of_compose())?;
         let (object, claim) = match &self.data.volume {
             Volume::Claim { object, .. } => (set.get(object.as_ref()?).filter(|claim| !claim.places.is_empty())?, String::new()),

@@ -2,7 +2,7 @@
 
 use super::{ServicePort, environment::Variable, mounted::File};
 use crate::manifest::{Container, ObjectKey, Place};
-use std::str::FromStr;
+use std::{collections::HashMap, str::FromStr};
 
 /// One way in which a container names a Service of Redis.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +21,33 @@ pub struct Address {
     pub place: Place,
 }
 
+/// Services by namespace and name, each with its rank.
+pub(super) struct Services(HashMap<String, HashMap<String, (usize, ServicePort)>>);
+
+impl Services {
+    pub(super) fn of(services: impl Iterator<Item = ServicePort>) -> Self {
+        let mut found: HashMap<_, HashMap<_, _>> = HashMap::new();
+        for (rank, service) in services.enumerate() {
+            found.entry(service.key.namespace.clone()).or_default().entry(service.key.name.clone()).or_insert((rank, service));
+        }
+        Self(found)
+    }
+
+    /// The first one that a name [`leads_to`].
+    fn find(&self, host: &str, from: &str) -> Option<&ServicePort> {
+        let namespaces = host.split('.').skip(1).take(2).chain([from]).filter_map(|namespace| self.0.get(namespace));
+        let named = namespaces.flat_map(|services| host.split('.').take(2).filter_map(|name| services.get(name)));
+        named.filter(|(_, service)| leads_to(host, service, from)).min_by_key(|(rank, _)| rank).map(|(_, service)| service)
+    }
+}
+
 /// All ways in which a container names one of these Services.
-pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], files: &[File], services: &[ServicePort]) -> Vec<Address> {
+pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], files: &[File], services: &Services) -> Vec<Address> {
     let owner = container.workload.object;
     let mut found: Vec<Address> = Vec::new();
     let mut look = |text: &str, variable: &str, place: &Place| {
         for named in named(text, is_host_variable(variable)) {
-            let Some(service) = services.iter().find(|service| leads_to(&named.host, service, owner.namespace())) else { continue };
+            let Some(service) = services.find(&named.host, owner.namespace()) else { continue };
             let address = Address {
                 service: service.key.clone(),
                 host: named.host,
@@ -135,7 +155,7 @@ mod tests {
     fn a_name_leads_to_a_service_from_a_namespace(#[case] host: &str, #[case] from: &str, #[case] leads: bool) {
         let key = ObjectKey { kind: "Service".to_owned(), namespace: "a".to_owned(), name: "redis".to_owned() };
         let service = ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
-        assert_eq!(leads_to(host, &service, from), leads);
+        assert_eq!(Services::of([service].into_iter()).find(host, from).is_some(), leads);
     }
 
     #[rstest]

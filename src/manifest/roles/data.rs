@@ -1,6 +1,6 @@
 //! Where Redis keeps its data: the effective directory, and the volume behind it.
 
-use crate::manifest::{Container, ManifestSet, ObjectKey, Place};
+use crate::manifest::{Container, Index, ObjectKey, Place};
 use serde_json::Value;
 
 /// What a directory of a container is kept on.
@@ -79,7 +79,7 @@ pub struct Data {
 }
 
 /// Finds what is behind a directory of a container.
-pub(super) fn behind(set: &ManifestSet, container: &Container<'_>, dir: String) -> Data {
+pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) -> Data {
     let owner = container.workload.object;
     let place = owner.place_of(&container.pointer);
     let mut data = Data { dir, volume: Volume::Container, mount_path: String::new(), mount: String::new(), place, below: Vec::new() };
@@ -99,7 +99,7 @@ pub(super) fn behind(set: &ManifestSet, container: &Container<'_>, dir: String) 
     data
 }
 
-fn volume(set: &ManifestSet, container: &Container<'_>, name: &str) -> Volume {
+fn volume(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
     if container.workload.claim_template(name).is_some() {
         return Volume::Template { name: name.to_owned() };
     }

@@ -1,7 +1,7 @@
 //! The environment of a container as Kubernetes would make it, and where each value is written.
 
-use super::{script::unknown, sources::Sources};
-use crate::manifest::{Container, Object, ObjectKey, Place, expand, pointer, yaml::binary};
+use super::script::unknown;
+use crate::manifest::{Container, Index, Object, ObjectKey, Place, expand, pointer, yaml::binary};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl std::fmt::Debug for Variable {
 }
 
 /// All variables that a template gives a container, in the order in which they come to be; a later one replaces an earlier one.
-pub(super) fn variables(sources: &Sources<'_>, container: &Container<'_>) -> Vec<Variable> {
+pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
     let owner = container.workload.object;
     let mut found: Vec<Variable> = Vec::new();
     let mut put = |variable: Variable| {
@@ -42,7 +42,7 @@ pub(super) fn variables(sources: &Sources<'_>, container: &Container<'_>) -> Vec
     };
     for (_, from) in container.items("envFrom") {
         let prefix = from.get("prefix").and_then(Value::as_str).unwrap_or_default();
-        for source in sources.referred_to(owner, from, &[("ConfigMap", "/configMapRef/name"), ("Secret", "/secretRef/name")]) {
+        for source in set.referred_to(owner, from, &[("ConfigMap", "/configMapRef/name"), ("Secret", "/secretRef/name")]) {
             for key in keys(source) {
                 let Some((value, at)) = data(source, &key) else { continue };
                 put(Variable {
@@ -66,7 +66,7 @@ pub(super) fn variables(sources: &Sources<'_>, container: &Container<'_>) -> Vec
                     ObjectKey { kind: kind.to_owned(), namespace: owner.namespace().to_owned(), name: of.to_owned() },
                     key.to_owned(),
                 ));
-                if let Some(source) = sources.neighbour(owner, kind, of)
+                if let Some(source) = set.named(kind, owner.namespace(), of)
                     && let Some((value, at)) = data(source, key)
                 {
                     variable.value = Some(value);
@@ -154,7 +154,7 @@ spec:
     fn variables_come_from_everywhere_and_know_their_place() {
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let workload = Workload::of(&set.objects[2]).unwrap();
-        let found = variables(&Sources::of(&set), &workload.containers().next().unwrap());
+        let found = variables(&Index::of(&set), &workload.containers().next().unwrap());
         let seen: Vec<(&str, Option<&str>, u64)> =
             found.iter().map(|one| (one.name.as_str(), one.value.as_deref(), one.place.line)).collect();
         assert_eq!(

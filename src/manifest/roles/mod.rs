@@ -12,10 +12,10 @@ mod program;
 mod proxy;
 mod redis;
 mod script;
-mod sources;
+mod service_links;
 mod tls;
 
-use super::{Container, ImageRef, ManifestSet, ObjectKey, Place};
+use super::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place};
 pub use around::ServicePort;
 pub use clients::Address;
 pub use conf::{Config, Setting, Unknown, bytes};
@@ -25,7 +25,7 @@ pub use environment::Variable;
 use mounted::File;
 use program::{Runs, Start};
 pub(crate) use proxy::Proxy;
-use sources::Sources;
+use service_links::ServiceLinks;
 pub use tls::Tls;
 
 /// A container of a set, by the object that has it.
@@ -186,15 +186,19 @@ impl Roles {
     /// Reads the roles of a set.
     #[must_use]
     pub fn of(set: &ManifestSet) -> Self {
+        Self::of_index(&Index::of(set))
+    }
+
+    pub(crate) fn of_index(set: &Index<'_>) -> Self {
         let mut roles = Self::default();
         let mut rest: Vec<Seen<'_>> = Vec::new();
-        let sources = Sources::of(set);
-        for workload in set.workloads() {
+        let links = ServiceLinks::of(set.all);
+        for workload in set.all.workloads() {
             let mut written = Written::new();
             for container in workload.containers() {
-                let environment = environment::variables(&sources, &container);
-                let files = mounted::files(&sources, &container);
-                let start = program::start(&sources, &container, &environment, &files, &mut written);
+                let environment = environment::variables(set, &container);
+                let files = mounted::files(set, &container);
+                let start = program::start(&links, &container, &environment, &files, &mut written);
                 let seen = Seen { container, environment, files, start };
                 let disk = Disk { container: &seen.container, mounted: &seen.files, written: &mut written };
                 let stays = workload.lasts() && !seen.container.init;
@@ -212,7 +216,7 @@ impl Roles {
             }
         }
         let of_pods = roles.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
-        let services: Vec<ServicePort> = roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods).collect();
+        let services = clients::Services::of(roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods));
         for seen in rest {
             let addresses = clients::addresses(&seen.container, &seen.environment, &seen.files, &services);
             let ends = seen.container.init || !seen.container.workload.lasts();
@@ -260,11 +264,17 @@ impl ManifestSet {
     /// The environment that the set gives a container.
     #[must_use]
     pub fn environment(&self, container: &Container<'_>) -> Vec<Variable> {
-        environment::variables(&Sources::of(self), container)
+        Index::of(self).environment(container)
+    }
+}
+
+impl Index<'_> {
+    pub(crate) fn environment(&self, container: &Container<'_>) -> Vec<Variable> {
+        environment::variables(self, container)
     }
 
     /// The files of ConfigMaps and Secrets that a container sees.
     pub(crate) fn mounted_files(&self, container: &Container<'_>) -> Vec<File> {
-        mounted::files(&Sources::of(self), container)
+        mounted::files(self, container)
     }
 }

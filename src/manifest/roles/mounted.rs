@@ -1,7 +1,7 @@
 //! Which files of ConfigMaps and Secrets a container sees, and at which path.
 
-use super::{environment, sources::Sources};
-use crate::manifest::{Container, Object, ObjectKey, Place};
+use super::environment;
+use crate::manifest::{Container, Index, Object, ObjectKey, Place};
 use serde_json::Value;
 
 /// A file that a volume brings into a container.
@@ -19,7 +19,7 @@ pub(super) const NAMES: [(&str, &str); 3] =
     [("ConfigMap", "/configMap/name"), ("Secret", "/secret/secretName"), ("Secret", "/secret/name")];
 
 /// All files of ConfigMaps and Secrets in a container, in the order of its mounts.
-pub(super) fn files(sources: &Sources<'_>, container: &Container<'_>) -> Vec<File> {
+pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
     let owner = container.workload.object;
     let mut found = Vec::new();
     for (_, mount) in container.items("volumeMounts") {
@@ -28,7 +28,7 @@ pub(super) fn files(sources: &Sources<'_>, container: &Container<'_>) -> Vec<Fil
         let Some((_, volume)) = container.workload.volume(volume) else { continue };
         let projected = volume.pointer("/projected/sources").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
         for source in std::iter::once(volume).chain(projected) {
-            for object in sources.referred_to(owner, source, &NAMES) {
+            for object in set.referred_to(owner, source, &NAMES) {
                 let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
                 for (below, key) in entries(object, source.get(field).unwrap_or(&Value::Null)) {
                     let Some(path) = seen_at(path, text("subPath").unwrap_or_default(), &below) else { continue };
@@ -111,8 +111,7 @@ spec:
     fn files_are_seen_where_they_are_mounted() {
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let container = Workload::of(&set.objects[1]).unwrap().containers().next().unwrap();
-        let found: Vec<(String, u64)> =
-            files(&Sources::of(&set), &container).into_iter().map(|file| (file.path, file.place.line)).collect();
+        let found: Vec<(String, u64)> = files(&Index::of(&set), &container).into_iter().map(|file| (file.path, file.place.line)).collect();
         let expected = [("/etc/redis/redis.conf", 5), ("/etc/redis/other", 7), ("/one.conf", 5), ("/some/a/b", 7)];
         assert_eq!(found, expected.map(|(path, line)| (path.to_owned(), line)));
     }

@@ -6,7 +6,7 @@ use super::{
     environment::{self, Variable},
     mounted::File,
     script::{Launch, Reader, Word, unknown},
-    sources::Sources,
+    service_links::ServiceLinks,
 };
 use crate::manifest::{Container, expand};
 
@@ -71,7 +71,7 @@ pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
 
 /// Reads what the container starts. `environment` and `files` are those of the container, `written` is what earlier ones wrote.
 pub(super) fn start(
-    sources: &Sources<'_>,
+    links: &ServiceLinks<'_>,
     container: &Container<'_>,
     environment: &[Variable],
     files: &[File],
@@ -79,7 +79,7 @@ pub(super) fn start(
 ) -> Start {
     let mut known = environment::known(environment);
     let words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
-    for name in sources.service_variables(container, words.chain(files.iter().map(|file| file.content.as_str()))) {
+    for name in links.service_variables(container, words.chain(files.iter().map(|file| file.content.as_str()))) {
         known.entry(name.to_owned()).or_insert_with(|| unknown(name));
     }
     let owner = container.workload.object;

@@ -4,8 +4,8 @@ mod config;
 #[cfg(test)]
 mod tests;
 
-use super::{ContainerId, Roles, Server, ServicePort, around, clients, environment, mounted, sources::Sources};
-use crate::manifest::{Container, ManifestSet, ObjectKey, Workload, relevant};
+use super::{ContainerId, Roles, Server, ServicePort, around, clients, environment, mounted};
+use crate::manifest::{Container, Index, ObjectKey, Workload, relevant};
 use config::{Kind, Purpose, Upstream};
 
 /// A container that forwards clients to Redis. It may be listed in [`Roles::clients`] as well.
@@ -20,16 +20,15 @@ pub(crate) struct Proxy {
 
 impl Roles {
     /// The proxies whose configuration names a Redis or a Sentinel of the set.
-    pub(crate) fn proxies(&self, set: &ManifestSet) -> Vec<Proxy> {
-        let sources = Sources::of(set);
-        let containers = set.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
-        containers.filter(|container| !container.init).filter_map(|container| self.proxy(set, &sources, &container)).collect()
+    pub(crate) fn proxies(&self, set: &Index<'_>) -> Vec<Proxy> {
+        let containers = set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
+        containers.filter(|container| !container.init).filter_map(|container| self.proxy(set, &container)).collect()
     }
 
-    fn proxy(&self, set: &ManifestSet, sources: &Sources<'_>, container: &Container<'_>) -> Option<Proxy> {
+    fn proxy(&self, set: &Index<'_>, container: &Container<'_>) -> Option<Proxy> {
         let (kind, workload) = (kind(container)?, &container.workload);
         let (mut services, mut backends) = (Vec::new(), Vec::new());
-        for route in kind.routes(&texts(sources, container)) {
+        for route in kind.routes(&texts(set, container)) {
             let mut tls = None;
             for upstream in &route.upstreams {
                 for server in self.servers().filter(|server| names(set, workload, upstream, server)) {
@@ -71,12 +70,12 @@ fn kind(container: &Container<'_>) -> Option<Kind> {
 }
 
 /// The texts that may hold the configuration, with known variables filled in. An init container often copies it into place.
-fn texts(sources: &Sources<'_>, proxy: &Container<'_>) -> Vec<String> {
+fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
     let mut all = Vec::new();
     for container in proxy.workload.containers().filter(|other| other.init || other.pointer == proxy.pointer) {
-        let mut texts: Vec<String> = mounted::files(sources, &container).into_iter().map(|file| file.content).collect();
+        let mut texts: Vec<String> = mounted::files(set, &container).into_iter().map(|file| file.content).collect();
         texts.push(command_line(&container));
-        for variable in environment::variables(sources, &container) {
+        for variable in environment::variables(set, &container) {
             let (name, Some(value)) = (variable.name, variable.value) else { continue };
             for text in &mut texts {
                 *text = text.replace(&format!("${{{name}}}"), &value).replace(&format!("$({name})"), &value);
@@ -89,7 +88,7 @@ fn texts(sources: &Sources<'_>, proxy: &Container<'_>) -> Vec<String> {
 }
 
 /// Whether an address in the proxy's configuration leads to the server.
-fn names(set: &ManifestSet, proxy: &Workload<'_>, upstream: &Upstream, server: &Server) -> bool {
+fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Server) -> bool {
     let mut ports = server.services.iter().map(|service| service.port).chain([server.port]).chain(server.tls.as_ref().map(|tls| tls.port));
     if upstream.port.is_some_and(|port| !ports.any(|own| own == port)) {
         return false;
@@ -99,7 +98,7 @@ fn names(set: &ManifestSet, proxy: &Workload<'_>, upstream: &Upstream, server: &
     }
     let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { return false };
     // `server.services` leaves out the Services of single pods.
-    set.of_kind("Service").filter(|service| service.namespace() == workload.object.namespace()).any(|service| {
+    set.selectors("Service", &workload).any(|service| {
         let address = service.str_at("/spec/clusterIP");
         let port = ServicePort { key: service.key(), port: 0, headless: address == Some("None"), pointer: String::new(), tls: false };
         (address == Some(upstream.host.as_str()) || clients::leads_to(&upstream.host, &port, proxy.object.namespace()))

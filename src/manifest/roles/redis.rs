@@ -5,9 +5,8 @@ use super::{
     disk::Disk,
     environment, mounted,
     script::{is_open, shown},
-    sources::Sources,
 };
-use crate::manifest::{Container, ManifestSet, ObjectKey, Place, Workload};
+use crate::manifest::{Container, Index, ManifestSet, ObjectKey, Place, Workload};
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
@@ -58,7 +57,7 @@ fn bitnami(seen: &Seen<'_>, config: &mut Config) {
     }
 }
 
-pub(super) fn redis(set: &ManifestSet, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis {
+pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis {
     let (container, workload) = (&seen.container, &seen.container.workload);
     let config = config(seen, disk);
     // A port that is not known is most likely the one that the container names; nobody believes it before it has answered.
@@ -129,16 +128,16 @@ impl ManifestSet {
     /// The passwords that a container is given by Secrets and by variables of that name; which of them its Redis takes, it tells itself.
     #[must_use]
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
-        let sources = Sources::of(self);
+        let set = Index::of(self);
         let workload = self.get(&id.workload).and_then(Workload::of);
         let Some(container) = workload.as_ref().and_then(|workload| workload.containers().find(|other| other.pointer == id.pointer)) else {
             return Vec::new();
         };
         let is_secret = |source: &Option<(ObjectKey, String)>| source.as_ref().is_some_and(|(key, _)| key.kind == "Secret");
-        let variables = environment::variables(&sources, &container).into_iter();
+        let variables = environment::variables(&set, &container).into_iter();
         let variables = variables.filter(|variable| is_secret(&variable.source) || variable.name.to_uppercase().contains("PASS"));
         let variables = variables.map(|variable| Password { value: variable.value, source: variable.source, place: variable.place });
-        let files = mounted::files(&sources, &container).into_iter().filter_map(|file| {
+        let files = mounted::files(&set, &container).into_iter().filter_map(|file| {
             let source = file
                 .from
                 .filter(|from| from.kind == "Secret")
@@ -150,7 +149,7 @@ impl ManifestSet {
 }
 
 impl Server {
-    fn of(set: &ManifestSet, container: &Container<'_>, port: u16, config: Config) -> Self {
+    fn of(set: &Index<'_>, container: &Container<'_>, port: u16, config: Config) -> Self {
         let tls = Tls::of(container, &config);
         let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
         Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config }
@@ -160,11 +159,11 @@ impl Server {
     pub fn listens_on(&mut self, port: u16, set: &ManifestSet) {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return };
         self.port = port;
-        self.services = around::services_of_both(set, &workload, port, self.tls.as_ref());
+        self.services = around::services_of_both(&Index::of(set), &workload, port, self.tls.as_ref());
     }
 }
 
-pub(super) fn sentinel(set: &ManifestSet, seen: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
+pub(super) fn sentinel(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
     let config = config(seen, disk);
     let port = config.value("port").and_then(|value| value.parse().ok()).unwrap_or(26379);
     Sentinel { monitors: monitors(&config), server: Server::of(set, &seen.container, port, config) }

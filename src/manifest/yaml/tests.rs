@@ -5,7 +5,6 @@ use proptest::{
     collection::vec,
     prelude::*,
     sample::{Index, select},
-    test_runner::RngSeed,
 };
 use serde_json::json;
 
@@ -168,7 +167,7 @@ const PIECES: &[&str] =
     &["\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ", "---\n", "%", "\r", "\u{feff}"];
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 5000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::seeded(5000))]
 
     #[test]
     fn any_json_is_read_as_it_is_and_each_field_has_a_place(value in any_value()) {

@@ -27,7 +27,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             context.explain(format!("Nothing that ran here forms the cluster, so {formed}")).at(context.setting("cluster-enabled")),
         );
     };
-    let job = context.facts.set.of_kind("Job").find(|job| job.name() == name)?;
+    let job = context.facts.set.all.of_kind("Job").find(|job| job.name() == name)?;
     let is_error = |line: &&String| ["ERR", "Could not", "Invalid", "not found"].iter().any(|word| line.contains(word));
     let line = log.lines.iter().rfind(is_error).or(log.lines.last()).map(String::as_str);
     Some(

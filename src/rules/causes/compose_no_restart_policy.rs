@@ -1,9 +1,10 @@
 //! Docker does not start the service after a reboot.
 
 use crate::{
-    manifest::Object,
+    manifest::{Edit, Object},
     rules::{Facts, Rule, explanation::Explanation},
     survival::Event,
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -12,6 +13,7 @@ pub(super) const RULE: Rule = Rule {
         anyway, to check its data.",
     fix: "Set `restart: unless-stopped`.",
     predict,
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -20,4 +22,11 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let Some(place) = facts.set.get(&server.id.workload).and_then(Object::missing_restart_policy) else { return Vec::new() };
     let why = "Redis would stay down after a reboot of the host: the service has no restart policy that starts it again";
     vec![Explanation { event: Some(Event::NodeRebooted), ..Explanation::new(server, why).at(place) }]
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    // The line is that of the service, or that of its `restart`.
+    let place = facts.object()?.missing_restart_policy()?;
+    let set = |keys| Edit::Set { place: place.clone(), is_entry: false, keys, value: "unless-stopped".into() };
+    Some(vec![Edit::FirstOf(vec![set(vec!["restart".into()]), set(Vec::new())])])
 }

@@ -6,6 +6,7 @@ use crate::{
     survival::persistence::Storage,
     verdict::finding::Finding,
 };
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "data-on-no-volume",
@@ -60,7 +61,22 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let directory = facts.redis.data.dir.as_str();
-    Some(vec![Edit::set(facts.object()?, &claim_mount(facts)?, directory)])
+    let (server, workload) = (&facts.redis.server, facts.workload(&facts.redis.server)?);
+    if let Some(mount) = claim_mount(facts) {
+        return Some(vec![Edit::set(workload.object, &mount, directory)]);
+    }
+    let is_free = |name: &&str| workload.volume(name).or_else(|| workload.claim_template(name)).is_none();
+    let name = ["data", "redis-data"].into_iter().find(is_free).filter(|_| !facts.is_compose(server))?;
+    let mut edits = vec![facts.push(&format!("{}/volumeMounts", server.id.pointer), json!({"name": name, "mountPath": directory}))?];
+    if workload.object.kind() == "StatefulSet" {
+        edits.push(facts.push("/spec/volumeClaimTemplates", Facts::new_claim(name))?);
+    } else {
+        // Several pods must not share a claim.
+        let (volume, claim) = facts.claim_volume(name).filter(|_| server.replicas == Some(1))?;
+        edits.push(facts.push(&format!("{}/volumes", workload.pod_spec()), volume)?);
+        edits.extend(claim);
+    }
+    Some(edits)
 }
 
 /// The pointer to the path at which the container mounts a claim for writing.

@@ -6,7 +6,6 @@ use crate::{
     survival::{events::Destroys, persistence::Storage},
     verdict::finding::Finding,
 };
-use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "data-on-temporary-volume",
@@ -64,17 +63,6 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, object) = (&facts.redis.server, facts.object().filter(|object| facts.pods() == 1 && !object.is_of_compose())?);
     let name = object.str_at(&format!("{}/name", facts.redis.data.mount))?;
     let (pointer, _) = facts.workload(server)?.volume(name)?;
-    let idle = facts.set.idle_claims().into_values().find(|claim| claim.namespace() == object.namespace());
-    let claim = idle.map_or_else(|| format!("{}-data", object.name()), |claim| claim.name().to_owned());
-    let mut edits = vec![Edit::set(object, &pointer, json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}))];
-    if idle.is_none() {
-        let mut metadata = json!({"name": claim});
-        if object.places.contains_key("/metadata/namespace") {
-            metadata["namespace"] = object.namespace().into();
-        }
-        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec});
-        edits.push(Edit::Document { place: object.place_of(&pointer), object: claim });
-    }
-    Some(edits)
+    let (volume, claim) = facts.claim_volume(name)?;
+    Some([Edit::set(object, &pointer, volume)].into_iter().chain(claim).collect())
 }

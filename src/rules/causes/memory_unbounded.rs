@@ -26,6 +26,6 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_unbounded = facts.redis.maxmemory()?.is_none()
         && facts.redis.memory_limit(facts.set).is_none()
-        && facts.set.of_kind("LimitRange").next().is_none();
+        && facts.set.of_kind("LimitRange", &facts.redis.server.id.workload.namespace).is_empty();
     is_unbounded.then(|| facts.warn(WHY))
 }

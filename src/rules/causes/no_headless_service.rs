@@ -18,8 +18,7 @@ pub(super) const RULE: Rule = Rule {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let object = facts.object().filter(|object| object.kind() == "StatefulSet" && facts.is_replicated())?;
     let name = object.str_at("/spec/serviceName")?;
-    let exists = facts.set.of_kind("Service").any(|service| (service.name(), service.namespace()) == (name, object.namespace()));
-    (!exists).then(|| {
+    facts.set.named("Service", object.namespace(), name).is_none().then(|| {
         facts.warn(format!("the pods would have no DNS names: there is no Service {name}")).at(object.place_of("/spec/serviceName"))
     })
 }

@@ -17,7 +17,7 @@ pub(super) const RULE: Rule = Rule {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let password = facts.redis.password.as_ref().filter(|password| password.value.is_some() && !facts.is_compose(&facts.redis.server))?;
     let is_in_secret = password.source.as_ref().is_some_and(|(key, _)| key.kind == "Secret")
-        || facts.set.of_kind("Secret").any(|secret| {
+        || facts.set.of_kind("Secret", &facts.redis.server.id.workload.namespace).iter().any(|secret| {
             secret.json["data"]
                 .as_object()
                 .into_iter()

@@ -1,9 +1,9 @@
 //! More than one Redis of a replicated set stays master.
 
 use crate::{
-    manifest::Edit,
+    manifest::{Edit, Place},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{result::SymptomKind, view::ProblemKind},
+    survival::{Event, result::SymptomKind, view::ProblemKind},
     verdict::finding::Finding,
 };
 
@@ -12,7 +12,7 @@ pub(super) const RULE: Rule = Rule {
     explanation: "A pod that always starts as master does so after a failover too. Clients then write to two data sets.",
     fix: "At each start, follow the current master: ask the Sentinels for it. The Redis that becomes a replica loses its data.",
     confirm,
-    check,
+    predict,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, 'exec redis-server --replicaof $(redis-cli -h redis -p 26379 sentinel get-master-addr-by-name m)']}",
@@ -33,12 +33,15 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(Explanation::new(server, why).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view).endangers_data())
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+/// Whether a run shows the fault depends on the replica that the Sentinels choose.
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let is_fixed = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
     let asks = || facts.mention(server, &["get-master-addr", "sentinel master", "26379"]).is_some();
     let why = "the first master would start as master again after a failover: nothing asks the Sentinels at the start";
-    (is_fixed && !asks()).then(|| facts.warn(why).at(facts.mention(server, &["replicaof", "slaveof"])))
+    Vec::from_iter(
+        (is_fixed && !asks()).then(|| facts.warn(why).at(facts.mention(server, &["replicaof", "slaveof"])).of_event(Event::Failover)),
+    )
 }
 
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
@@ -61,11 +64,17 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if !facts.redis.replicates {
         lines.insert(0, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac;", facts.pod_name(server, 0)?));
     }
-    let Some((_, place)) = facts.script_line(server) else {
+    let mut starts = facts.start_lines(server);
+    starts.retain(|(_, place)| place.column == 0);
+    if starts.is_empty() {
         let script: Vec<&str> = lines.iter().map(|line| line.trim()).collect();
         return Some(vec![facts.wrap(server, &format!("{} exec \"$@\" $role", script.join(" ")))?]);
-    };
+    }
     let mut lines: Vec<String> = lines.iter().map(|line| line.strip_suffix(';').unwrap_or(line).to_owned()).collect();
     lines.insert(0, "# Follow the master that the Sentinels name, if any of them is up.".into());
-    Some(vec![Edit::Insert { place, lines }, facts.add_arguments(server, &["${role:-}"])?])
+    // A script often has one start for the first pod and one for the others.
+    let edits = |(line, place): &(String, Place)| {
+        [Facts::append(line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
+    };
+    Some(starts.iter().flat_map(edits).collect())
 }

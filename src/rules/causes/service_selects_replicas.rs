@@ -49,6 +49,6 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     // With Sentinels the master moves, and no selector follows it.
     let workload = facts.object().filter(|workload| workload.kind() == "StatefulSet" && facts.roles.sentinels.is_empty())?;
-    let service = facts.set.of_kind("Service").find(|service| service.key().to_string() == finding.subject)?;
+    let service = facts.set.all.of_kind("Service").find(|service| service.key().to_string() == finding.subject)?;
     Some(vec![Edit::set(service, "/spec/selector/statefulset.kubernetes.io~1pod-name", format!("{}-0", workload.name()))])
 }

@@ -1,7 +1,7 @@
 //! Each rule of `check` fires on its example and not on its near miss.
 
 use crate::{
-    manifest::{ManifestSet, Roles, embedded},
+    manifest::{Index, ManifestSet, Roles, embedded},
     rules::{Rule, check},
 };
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ fn each_example_fires_and_its_near_miss_does_not() {
     let rules: Vec<_> = Rule::all().filter_map(|rule| Some((rule.id, rule.example?))).collect();
     let fires = |id, example| {
         let set = set(example);
-        check(&set, &Roles::of(&set)).iter().any(|finding| finding.id == id)
+        check(&Index::of(&set), &Roles::of(&set)).iter().any(|finding| finding.id == id)
     };
     let results = rules.iter().map(|(id, examples)| (*id, examples.map(|example| fires(*id, example))));
     assert_eq!(results.filter(|(_, fired)| *fired != [true, false]).collect::<Vec<_>>(), []);

@@ -2,7 +2,7 @@
 
 use super::values;
 use crate::{
-    manifest::Workload,
+    manifest::{Index, Workload},
     rules::{self, Facts},
     steps::{Failure, Step, World, stage::last_words::misses_a_tool},
     survival::{
@@ -65,7 +65,7 @@ impl World {
         if checked.recovered == Some(true) {
             self.redis_is_back();
         }
-        let facts = Facts { set: &plan.set, roles: &plan.roles, redis: &plan.redis };
+        let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis };
         let mut diagnosis = rules::diagnose(&facts, &observation, &checked.symptoms);
         if let Some(releases) = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty())
         {

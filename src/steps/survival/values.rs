@@ -1,7 +1,7 @@
 //! Moves findings about a Helm chart from its templates to the values that decide them.
 
 use crate::{
-    manifest::{Releases, Roles, addressed},
+    manifest::{Index, Releases, Roles, addressed},
     rules::{self, Diagnosis, Facts},
     survival::{observation::Observation, result::Symptom, run::Plan},
 };
@@ -12,7 +12,7 @@ pub(super) fn addresses(plan: &Plan, observation: &Observation, symptoms: &[Symp
     let roles = Roles::of(&set);
     let id = &plan.redis.server.id;
     let redis = roles.redis.iter().find(|redis| (&redis.server.id.workload, &redis.server.id.name) == (&id.workload, &id.name));
-    redis.map(|redis| rules::diagnose(&Facts { set: &set, roles: &roles, redis }, observation, symptoms)).unwrap_or_default()
+    redis.map(|redis| rules::diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis }, observation, symptoms)).unwrap_or_default()
 }
 
 pub(super) async fn point_at_values(diagnosis: &mut Diagnosis, addresses: &Diagnosis, releases: &Releases, plan: &Plan) {

@@ -6,7 +6,7 @@ use crate::survival::{
     persistence::{Persistence, Storage},
     view::Member,
 };
-use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+use proptest::{prelude::*, sample::select};
 
 /// A single Redis with a claim and an append-only file. After a fault at 1 s, its writes have these outcomes for so many milliseconds.
 fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> Observation {
@@ -43,7 +43,7 @@ fn problem(kind: ProblemKind) -> Problem {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::seeded(256))]
 
     #[test]
     fn the_outage_is_the_time_of_failed_writes_and_every_lost_write_is_counted(event in select(Event::ALL), stretches in stretches()) {

@@ -126,7 +126,7 @@ impl Credentials {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     #[rstest::rstest]
     #[case("user app on >pw ~app:*", "", "")]
@@ -142,7 +142,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(64))]
 
         #[test]
         fn any_secrets_give_a_bounded_number_of_logins(values in prop::collection::vec("(user |redis://)?[a-cé >~*:@%\"]{0,12}", 0..60)) {

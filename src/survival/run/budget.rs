@@ -57,10 +57,10 @@ impl Run {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(35), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(crate::seeded(256))]
 
         #[test]
         fn no_data_set_exceeds_the_budget(full in 1..1u64 << 40, cost in 3..150u64, budget in 0..1u64 << 34) {

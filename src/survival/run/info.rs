@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::{
-    manifest::Quantity,
+    manifest::{Index, Quantity},
     survival::{Capacity, Error, Result, replies, view::Member},
     traffic::{Answer, Limits},
     wait::Poll,
@@ -76,7 +76,7 @@ impl Run {
 
     pub(in crate::survival) fn claim_size(&self, member: &Member) -> Option<u64> {
         let id = &self.deployment.server(member).ok()?.role.id;
-        Some(self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?.claim_size(&self.plan.set)?.0)
+        Some(self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?.claim_size(&Index::of(&self.plan.set))?.0)
     }
 
     pub(in crate::survival) async fn configure(&self, member: &Member, name: &str, value: u64) -> Result {

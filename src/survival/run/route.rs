@@ -2,7 +2,10 @@
 
 use super::{Run, shards::LiveShard};
 use crate::{
-    manifest::roles::{Address, Proxy, ServicePort},
+    manifest::{
+        Index,
+        roles::{Address, Proxy, ServicePort},
+    },
     survival::{
         Result,
         deployment::LIMITS,
@@ -91,7 +94,12 @@ impl Run {
     /// The proxies in front of this deployment that have a Service.
     pub(crate) fn proxies(&self) -> Vec<Proxy> {
         let is_own = |proxy: &Proxy| self.deployment.servers.iter().any(|server| proxy.backends.contains(&server.role.id.workload));
-        self.plan.roles.proxies(&self.plan.set).into_iter().filter(|proxy| is_own(proxy) && !proxy.services.is_empty()).collect()
+        self.plan
+            .roles
+            .proxies(&Index::of(&self.plan.set))
+            .into_iter()
+            .filter(|proxy| is_own(proxy) && !proxy.services.is_empty())
+            .collect()
     }
 
     /// Waits for a ready pod of the proxy. If none comes, the clients' errors show it.
@@ -115,7 +123,8 @@ impl Run {
         if login.tls.is_none() {
             role.listens_on(login.port, &self.plan.set);
         }
-        let pinned = role.pod_services(&self.plan.set).into_iter().filter(|(pod, _)| *pod == master.pod).map(|(_, service)| service);
+        let pinned =
+            role.pod_services(&Index::of(&self.plan.set)).into_iter().filter(|(pod, _)| *pod == master.pod).map(|(_, service)| service);
         let mut services = Vec::new();
         for service in pinned.chain(role.services).filter(|service| service.tls == login.tls.is_some()) {
             // The API server may have refused it.
@@ -128,7 +137,7 @@ impl Run {
 
     /// An application whose only address for writing to this deployment is the Service.
     fn application_of(&self, service: &ServicePort) -> Option<String> {
-        let (proxies, servers) = (self.plan.roles.proxies(&self.plan.set), &self.deployment.servers);
+        let (proxies, servers) = (self.plan.roles.proxies(&Index::of(&self.plan.set)), &self.deployment.servers);
         let is_elsewhere = |address: &Address| {
             let mut others = self.plan.roles.servers().filter(|other| servers.iter().all(|server| server.role.id != other.id));
             address.service != service.key && others.any(|other| other.services.iter().any(|theirs| theirs.key == address.service))

@@ -1,7 +1,8 @@
 //! Tests which containers count as proxies, and which of their ports lead to Redis.
 
 use super::*;
-use proptest::{prelude::*, test_runner::RngSeed};
+use crate::manifest::ManifestSet;
+use proptest::prelude::*;
 use serde_json::json;
 
 const REDIS: &str = "
@@ -49,7 +50,7 @@ fn a_proxy_is_found_and_kept(#[case] image: &str, #[case] config: &str, #[case] 
         "volumes": [{ "name": "config", "configMap": { "name": "proxy" } }] } });
     let set = ManifestSet::parse(&format!("{REDIS}---\n{map:#}\n---\n{pod:#}\n"), "a.yaml").expect("manifests");
     let roles = Roles::of(&set);
-    let proxy = roles.proxies(&set).pop();
+    let proxy = roles.proxies(&Index::of(&set)).pop();
     assert_eq!(proxy.as_ref().map(|proxy| proxy.services.iter().map(|service| service.port).collect::<Vec<_>>()), expected);
     if let Some(proxy) = proxy {
         assert_eq!(proxy.backends, [set.objects[0].key()]);
@@ -58,7 +59,7 @@ fn a_proxy_is_found_and_kept(#[case] image: &str, #[case] config: &str, #[case] 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::seeded(256))]
 
     #[test]
     fn any_text_can_be_read(text in "(listen |backend |bind |server |tcp-check expect |[a1:.$#é\"]{1,5}| |\n){0,30}") {

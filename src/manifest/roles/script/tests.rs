@@ -3,7 +3,7 @@ use crate::manifest::{
     Container, ManifestSet, Workload,
     roles::{disk::Written, mounted::File},
 };
-use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
 
 const POD: &str = "{ apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }";
@@ -148,7 +148,7 @@ fn no_script_makes_it_stumble() {
         "/run.sh ",
         "$CLUSTER",
     ];
-    let config = ProptestConfig { cases: 3000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+    let config = crate::seeded(3000);
     proptest!(config, |(pieces in vec(select(PIECES), 0..40))| {
         let _ = read(&pieces.concat(), false);
     });

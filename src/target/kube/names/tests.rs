@@ -1,6 +1,6 @@
 use super::*;
 use crate::manifest::{ManifestSet, kinds::is_cluster_scoped, renderer};
-use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
 use std::{cell::Cell, path::Path};
 
@@ -212,7 +212,7 @@ fn any_text_comes_back_as_it_was() {
         &["mcp", "mcp-dev", "svc", "default", "kube-system", "x", "-", ".", ".svc", ".mcp", ".mcp-dev.svc", ":", "é", "_"];
     let names = names();
     let changed = Cell::new(0);
-    let config = ProptestConfig { cases: 5000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+    let config = crate::seeded(5000);
     proptest!(config, |(pieces in vec(select(PIECES), 0..12))| {
         let text = pieces.concat();
         let outgoing = sent(&names, &with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text })));

@@ -1,6 +1,6 @@
 use super::*;
 use ServerKind::{Minio, PdfGenerator, Postgres};
-use proptest::{prelude::*, test_runner::RngSeed};
+use proptest::prelude::*;
 use rstest::rstest;
 
 /// A tool whose arguments are required strings.
@@ -80,7 +80,7 @@ fn schemas() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::seeded(256))]
 
     #[test]
     fn any_schema_gets_all_required_arguments_and_no_others(schema in schemas()) {

@@ -1,4 +1,4 @@
-//! What containers take values from, found by name: however many objects a set has, each container costs the same.
+//! The variables that Kubernetes sets for the Services of a namespace.
 
 use crate::manifest::{
     Container, ManifestSet, Object,
@@ -7,46 +7,25 @@ use crate::manifest::{
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
-/// The ConfigMaps, Secrets and Services of a set.
-pub(super) struct Sources<'s> {
-    /// By kind, namespace and name.
-    named: HashMap<(&'s str, &'s str, &'s str), &'s Object>,
-    /// By namespace: the variables that Kubernetes sets for its Services.
-    variables: HashMap<&'s str, HashSet<String>>,
-}
+/// The names of the variables, by namespace.
+pub(super) struct ServiceLinks<'s>(HashMap<&'s str, HashSet<String>>);
 
-impl<'s> Sources<'s> {
+impl<'s> ServiceLinks<'s> {
     pub(super) fn of(set: &'s ManifestSet) -> Self {
-        let mut found = Self { named: HashMap::new(), variables: HashMap::new() };
-        for object in &set.objects {
-            match object.kind() {
-                "ConfigMap" | "Secret" => {
-                    found.named.entry((object.kind(), object.namespace(), object.name())).or_insert(object);
-                }
-                "Service" if object.str_at("/spec/clusterIP") != Some("None") && object.str_at("/spec/type") != Some("ExternalName") => {
-                    found.variables.entry(object.namespace()).or_default().extend(variables(object));
-                }
-                _ => {}
+        let mut found: HashMap<_, HashSet<_>> = HashMap::new();
+        for service in set.of_kind("Service") {
+            if service.str_at("/spec/clusterIP") != Some("None") && service.str_at("/spec/type") != Some("ExternalName") {
+                found.entry(service.namespace()).or_default().extend(variables(service));
             }
         }
-        found
-    }
-
-    /// A ConfigMap or Secret of the same namespace.
-    pub(super) fn neighbour(&self, of: &Object, kind: &str, name: &str) -> Option<&'s Object> {
-        self.named.get(&(kind, of.namespace(), name)).copied()
-    }
-
-    /// Those of the same namespace that a value names, by their kinds and the pointers to their names; what is not in the set is left out.
-    pub(super) fn referred_to(&self, of: &Object, value: &Value, names: &[(&str, &str)]) -> impl Iterator<Item = &'s Object> {
-        names.iter().filter_map(move |(kind, name)| self.neighbour(of, kind, value.pointer(name)?.as_str()?))
+        Self(found)
     }
 
     /// Which of the words in these texts are variables that Kubernetes sets for a Service of the namespace, such as `REDIS_PORT`.
     pub(super) fn service_variables<'t>(&self, container: &Container<'_>, texts: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
         let workload = &container.workload;
         let links = workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec()));
-        let Some(variables) = self.variables.get(workload.object.namespace()).filter(|_| links != Some(&Value::Bool(false))) else {
+        let Some(variables) = self.0.get(workload.object.namespace()).filter(|_| links != Some(&Value::Bool(false))) else {
             return Vec::new();
         };
         let words = texts.flat_map(|text| text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_'));
@@ -55,9 +34,9 @@ impl<'s> Sources<'s> {
 }
 
 /// The names of a Service's variables: `MY_REDIS_PORT`, `MY_REDIS_PORT_6379_TCP_ADDR`.
-fn variables(service: &Object) -> HashSet<String> {
+fn variables(service: &Object) -> impl Iterator<Item = String> {
     let capitals = |name: &str| name.to_uppercase().replace('-', "_");
-    let mut ends: HashSet<String> = ["SERVICE_HOST", "SERVICE_PORT", "PORT"].map(ToOwned::to_owned).into();
+    let mut ends: Vec<String> = ["SERVICE_HOST", "SERVICE_PORT", "PORT"].map(ToOwned::to_owned).into();
     for port in list(&service.json, "/spec/ports") {
         let protocol = Some(text(port, "/protocol")).filter(|protocol| !protocol.is_empty()).unwrap_or("TCP");
         let of_port = format!("PORT_{}_{protocol}", port["port"].as_u64().unwrap_or_default());
@@ -66,7 +45,7 @@ fn variables(service: &Object) -> HashSet<String> {
         ends.extend(name.map(|name| format!("SERVICE_PORT_{}", capitals(name))));
     }
     let prefix = capitals(service.name());
-    ends.into_iter().map(|end| format!("{prefix}_{end}")).collect()
+    ends.into_iter().map(move |end| format!("{prefix}_{end}"))
 }
 
 #[cfg(test)]
@@ -91,6 +70,6 @@ mod tests {
         let set = ManifestSet::parse(SET, "a.yaml").expect("manifests");
         let workload = Workload::of(&set.objects[2]).expect("a pod");
         let container = workload.containers().next().expect("a container");
-        assert_eq!(Sources::of(&set).service_variables(&container, std::iter::once(script)), expected);
+        assert_eq!(ServiceLinks::of(&set).service_variables(&container, std::iter::once(script)), expected);
     }
 }
