@@ -87,6 +87,7 @@ impl<'s> Index<'s> {
     /// The workloads that a Service, budget or policy may select: those with the rarest label that it asks for.
     pub(crate) fn candidates(&self, selector: &'s Object) -> &[Workload<'s>] {
         let pointer = match selector.kind() {
+            "Service" if map(&selector.json, "/spec/selector").is_empty() => return &[],
             "Service" => "/spec/selector",
             "NetworkPolicy" => "/spec/podSelector/matchLabels",
             _ => "/spec/selector/matchLabels",

@@ -207,8 +207,7 @@ fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestEr
         let mut set = ManifestSet::default();
         set.read_in(&files::read_text(file)?, &files::normal(file)).map(|()| set)
     };
-    for (&file, read) in plain.iter().zip(on_all_cores(&plain, read)) {
-        let read = read?;
+    for (&file, read) in plain.iter().zip(on_all_cores(&plain, read)?) {
         if !read.objects.is_empty() && file != given && file.parent() != Some(given) {
             skipped.push(file);
         }
@@ -222,12 +221,16 @@ fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestEr
     Ok(set)
 }
 
-/// The result for each item, in their order.
-fn on_all_cores<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+/// The result for each item in their order, or the first error.
+fn on_all_cores<T: Sync, R: Send, E: Send>(items: &[T], work: impl Fn(&T) -> Result<R, E> + Sync) -> Result<Vec<R>, E> {
     let share = items.len().div_ceil(thread::available_parallelism().map_or(1, usize::from)).max(1);
     thread::scope(|scope| {
-        let parts: Vec<_> = items.chunks(share).map(|part| scope.spawn(|| part.iter().map(&work).collect::<Vec<_>>())).collect();
-        parts.into_iter().flat_map(|part| part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        let parts: Vec<_> = items.chunks(share).map(|part| scope.spawn(|| part.iter().map(&work).collect::<Result<Vec<R>, E>>())).collect();
+        let mut all = Vec::new();
+        for part in parts {
+            all.extend(part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        }
+        Ok(all)
     })
 }
 
