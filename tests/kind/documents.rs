@@ -16,11 +16,9 @@ pub(crate) fn hold(cluster: &Cluster) {
     all_hold(cluster, &of_the_cache, OF_THE_CACHE.len());
 }
 
-/// For every change: a tenant outlives its Redis, and a killed master is replaced.
-const A_FEW: &str = "@MCP-R5 or (@HA-4 and @killed)";
-
-pub(crate) fn a_few_hold(cluster: &Cluster) {
-    all_hold(cluster, &["mcp", "aikernel", "--tags", A_FEW], 2);
+/// For every change. Each further system would cost minutes, to load its images.
+pub(crate) fn a_failover_holds(cluster: &Cluster) {
+    all_hold(cluster, &["aikernel", "--tags", "@HA-4 and @killed"], 1);
 }
 
 fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {

@@ -47,7 +47,7 @@ const ALL: &[Test] = &[
 
 /// What `--ignored` runs.
 const IGNORED: &[Test] = &[
-    ("on_kind::a_tenant_and_a_failover", Common(documents::a_few_hold)),
+    ("on_kind::a_short_failover", Common(documents::a_failover_holds)),
     ("on_kind::a_run_that_is_killed_during_any_other_fault_is_mended", Common(killed::during_any_other_fault)),
     ("on_kind::from_event_to_step", Common(measures::from_event_to_step)),
 ];
