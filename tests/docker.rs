@@ -176,7 +176,7 @@ fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
     fs::write(&file, pod.to_string()).expect("written");
     load(base);
     let runs = [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")].map(|(appendonly, manifests, expected)| {
-        let command = ["redis-server", "--protected-mode", "no", "--appendonly", appendonly];
+        let command = ["redis-server", "--protected-mode", "no", "--appendonly", appendonly, "--appendfsync", "always"];
         fs::write(&recipe, format!("FROM {base}\nLABEL redis-conformance.io/stands-for=\"\"\nCMD {command:?}\n")).expect("written");
         succeeds(Command::new("docker").args(["build", "--tag", built, "-"]).stdin(fs::File::open(&recipe).expect("a file")));
         let mut run = program(&["verify", manifests, "--event", "container-killed", "--target", "docker"]);

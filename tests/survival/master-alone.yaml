@@ -65,7 +65,7 @@ data:
     sentinel announce-hostnames yes
     sentinel monitor mymaster redis-master-0.redis-master.default.svc.cluster.local 6379 2
     sentinel down-after-milliseconds mymaster 2000
-    sentinel failover-timeout mymaster 10000
+    sentinel failover-timeout mymaster 3000
 ---
 apiVersion: apps/v1
 kind: Deployment

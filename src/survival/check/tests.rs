@@ -64,6 +64,14 @@ proptest! {
     }
 
     #[test]
+    fn a_loss_at_a_forced_deletion_is_not_blamed_on_appendfsync(fsync in select(vec!["always", "everysec", "no"]), ms in 1..4000u64) {
+        let mut observation = observed(Event::PodForceDeleted, &[(WriteOutcome::Lost, ms)]);
+        observation.shards[0].config.insert("appendfsync".into(), fsync.into());
+        let allowed_by = check(&observation).in_flight.and_then(|in_flight| in_flight.allowed_by);
+        prop_assert_eq!(allowed_by.as_deref(), (ms <= 2000).then_some("a forced deletion"));
+    }
+
+    #[test]
     fn green_needs_a_fault_writes_a_recovery_and_a_read_back(event in select(Event::ALL), flaw in 0..8, stalled: bool) {
         // An upgrade may repair the old manifests.
         prop_assume!((event, flaw) != (Event::Upgrade, 6));

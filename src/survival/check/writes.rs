@@ -88,12 +88,10 @@ impl Observation {
             (true, false) => Some(allow("asynchronous replication", LAG_MS, false)),
             (false, true) => Some(allow("the overlap of two pods", LAG_MS, true)),
             (false, false) if event.spec().graceful => None,
-            (false, false) if shard.persistence.append_only && fsync != "always" => {
-                Some(allow(&format!("appendfsync {fsync}"), LAG_MS, false))
-            }
-            // A forced deletion does not wait for the old process.
+            // The new pod may load the data while the old Redis still takes writes. No `appendfsync` prevents that.
+            (false, false) if event == Event::PodForceDeleted => Some(allow("a forced deletion", LAG_MS, false)),
             (false, false) => {
-                (event.spec().destroys == Destroys::Pod && !event.spec().disruptive).then(|| allow("a forced deletion", LAG_MS, false))
+                (shard.persistence.append_only && fsync != "always").then(|| allow(&format!("appendfsync {fsync}"), LAG_MS, false))
             }
         });
         allowances.splice(..0, self.setting_that_drops_data().map(|setting| allow(&setting, u64::MAX, true)));
