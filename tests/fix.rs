@@ -100,6 +100,22 @@ fn a_service_that_a_reboot_would_leave_down_gets_a_restart_policy(#[case] before
     assert_eq!((exit, fs::read_to_string(folder.path().join("compose.yaml")).expect("readable")), (0, compose(after)), "{fixed:#}");
 }
 
+#[rstest]
+#[case::a_new_argument("exec redis-server", "container-killed", "exec redis-server --appendonly yes")]
+#[case::another_value("exec redis-server --appendonly no", "container-killed", "exec redis-server --appendonly yes")]
+#[case::a_shell_that_keeps_the_signal("redis-server --save 60 1", "container-terminated", "exec redis-server --save 60 1")]
+fn every_start_in_a_script_gets_the_change(#[case] before: &str, #[case] event: &str, #[case] after: &str) {
+    let manifests = |start: &str| {
+        let script = ["echo redis-server starts", "if [ $ROLE ]; then", start, "else", start, "fi", "echo stopped"].join("\n          ");
+        let command = format!("command: [sh, -c]\n        args:\n        - |\n          {script}");
+        let manifests = REDIS.replace("args: [--appendonly, 'yes', --requirepass, not-to-be-shown]", &command);
+        manifests.replace("      containers:", "      terminationGracePeriodSeconds: 2\n      containers:")
+    };
+    let folder = folder(&manifests(before));
+    let (exit, fixed) = report(folder.path(), &format!("fix . --event {event} --require {event} --write --unsafe"));
+    assert_eq!((exit, read(&folder)), (0, manifests(after)), "{fixed:#}");
+}
+
 #[test]
 fn a_value_of_a_chart_is_changed_and_its_template_is_not() {
     let folder = tempfile::tempdir().expect("a folder");

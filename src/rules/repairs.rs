@@ -7,6 +7,9 @@ use crate::{
 };
 use serde_json::{Value, json};
 
+/// A command with one of these words may name the server's program, but does not start it.
+const NO_START: [&str; 8] = ["echo", "printf", "which", "pidof", "pgrep", "pkill", "killall", "--version"];
+
 /// The edits that may remove a finding; `None` if its rule knows none for these manifests.
 pub(crate) fn repair(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
     let edits = of_rule(set, finding);
@@ -24,7 +27,7 @@ fn in_values(place: &Place, edits: &[Edit]) -> Option<Edit> {
     let new = match edits {
         _ if rest.contains(": false") || old == "false" => return Some(Edit::replace(place, ":", "false", "true")),
         _ if rest.contains(": true") || old == "true" => return Some(Edit::replace(place, ":", "true", "false")),
-        [Edit::Replace { from, to, .. }] if old.contains(from) => old.replacen(from, to, 1),
+        [Edit::Replace { from, to, .. }, ..] if old.contains(from) => old.replacen(from, to, 1),
         [Edit::Set { keys, value: Value::String(text), .. }] if keys.is_empty() => text.clone(),
         [Edit::Set { keys, value: Value::Number(number), .. }] if keys.is_empty() => number.to_string(),
         _ => return None,
@@ -65,6 +68,13 @@ impl Facts<'_> {
         })
     }
 
+    /// Replaces the rolling update of a Deployment by `Recreate`.
+    pub(super) fn recreate(&self) -> Option<Edit> {
+        let object = self.object()?;
+        let rolls = object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate");
+        rolls.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
+    }
+
     /// A claim for the data.
     pub(super) fn new_claim(name: &str) -> Value {
         json!({"metadata": {"name": name}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
@@ -75,8 +85,7 @@ impl Facts<'_> {
         let object = self.object()?;
         let volume = |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
         // A rolling update would start a second Redis on the claim.
-        let rolls = object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate");
-        let mut edits = Vec::from_iter(rolls.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"}))));
+        let mut edits = Vec::from_iter(self.recreate());
         if let Some(idle) = self.set.idle_claim(object.namespace()) {
             return Some((volume(idle.name()), edits));
         }
@@ -91,10 +100,12 @@ impl Facts<'_> {
     }
 
     /// The lines of a command or script that start this server. Those of a script have no column.
-    pub(super) fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
+    fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let is_sentinel = self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id);
         let starts = |line: &str| {
-            let has = |endings: &[&str]| line.split_whitespace().any(|word| endings.iter().any(|end| word.ends_with(end)));
+            let commands = line.split([';', '&', '|']).filter(|command| !command.split([' ', '(']).any(|word| NO_START.contains(&word)));
+            let words = commands.flat_map(str::split_whitespace);
+            let has = |endings: &[&str]| words.clone().any(|word| endings.iter().any(|end| word.ends_with(end)));
             let as_sentinel = has(&["redis-sentinel", "valkey-sentinel", "--sentinel"]);
             line.contains(' ') && if is_sentinel { as_sentinel } else { has(&["redis-server", "valkey-server"]) && !as_sentinel }
         };
@@ -109,9 +120,9 @@ impl Facts<'_> {
         self.start_lines(server).into_iter().rev().max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
     }
 
-    /// Whether a shell runs the line that starts this server, so that more lines can go above it.
-    pub(super) fn script_line(&self, server: &Server) -> Option<(String, Place)> {
-        self.start_line(server).filter(|(_, place)| place.column == 0)
+    /// Those of a script, which often has one start for the first pod and one for the others.
+    pub(super) fn script_lines(&self, server: &Server) -> Vec<(String, Place)> {
+        self.start_lines(server).into_iter().filter(|(_, place)| place.column == 0).collect()
     }
 
     /// Puts a shell script before the server's command, which the script gets as `"$@"`.
@@ -133,8 +144,13 @@ impl Facts<'_> {
         Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
     }
 
-    /// Appends words to the server's command line.
-    pub(super) fn add_arguments(&self, server: &Server, words: &[&str]) -> Option<Edit> {
+    /// Appends words to each command line of the server.
+    pub(super) fn add_arguments(&self, server: &Server, words: &[&str]) -> Option<Vec<Edit>> {
+        let append = |(line, place): (String, Place)| Self::append(&line, &place, &words.join(" "));
+        let in_script: Vec<Edit> = self.script_lines(server).into_iter().map(append).collect();
+        if !in_script.is_empty() {
+            return Some(in_script);
+        }
         let container = self.container(server)?;
         let field = ["args", "command"].into_iter().find(|field| container.json[field].is_array());
         let values: Vec<Value> = words.iter().map(|word| (*word).into()).collect();
@@ -143,9 +159,7 @@ impl Facts<'_> {
             Some(field) => Edit::Push { place: object.place_of(&format!("{}/{field}", container.pointer)), values },
             None => Edit::set(object, &format!("{}/{name}", container.pointer), values),
         };
-        let Some((line, place)) = self.start_line(server) else { return Some(in_list) };
-        let in_line = Self::append(&line, &place, &words.join(" "));
-        Some(if place.column == 0 { in_line } else { Edit::FirstOf(vec![in_line, in_list]) })
+        Some(vec![Edit::FirstOf(self.start_line(server).map(append).into_iter().chain([in_list]).collect())])
     }
 
     /// Appends to the command on a line.
@@ -155,12 +169,16 @@ impl Facts<'_> {
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.
-    pub(super) fn configure(&self, name: &str, value: &str) -> Option<Edit> {
+    pub(super) fn configure(&self, name: &str, value: &str) -> Option<Vec<Edit>> {
         let (server, config) = (&self.redis.server, &self.redis.server.config);
         if let Some(setting) = config.setting(name) {
             let old = setting.values.first().filter(|old| !setting.open && !old.is_empty())?;
             // `slave-priority` is read as `replica-priority`.
-            return Some(Edit::replace(&setting.place, name.rsplit("replica").next()?, old, value));
+            let name = name.rsplit("replica").next()?;
+            let repeats =
+                |line: &str| line.split_once(name).is_some_and(|(_, rest)| rest.trim_start_matches([' ', '"', '\'']).starts_with(old));
+            let starts = self.script_lines(server).into_iter().filter(|(line, _)| repeats(line)).map(|(_, place)| place);
+            return Some(starts.chain([setting.place.clone()]).map(|place| Edit::replace(&place, name, old, value)).collect());
         }
         let lines = self.lines(server);
         let is_in_a_file = |name: &str, place: &Place| {
@@ -169,7 +187,7 @@ impl Facts<'_> {
         let written =
             config.names().filter_map(|name| Some((name, &config.setting(name)?.place))).find(|(name, place)| is_in_a_file(name, place));
         match written {
-            Some((_, place)) => Some(Edit::Insert { place: place.clone(), lines: vec![format!("{name} {value}")] }),
+            Some((_, place)) => Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("{name} {value}")] }]),
             None => self.add_arguments(server, &[&format!("--{name}"), value]),
         }
     }

@@ -34,5 +34,5 @@ pub(super) fn unsynced(context: &Context<'_>, policy: &str, why: &str) -> Option
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.configure("appendfsync", "always")?])
+    facts.configure("appendfsync", "always")
 }

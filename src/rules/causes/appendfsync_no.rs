@@ -39,5 +39,5 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.configure("appendfsync", "always")?])
+    facts.configure("appendfsync", "always")
 }

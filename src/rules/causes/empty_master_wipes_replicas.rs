@@ -50,5 +50,5 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.configure("appendonly", "yes")?])
+    facts.configure("appendonly", "yes")
 }

@@ -40,5 +40,5 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.configure("maxmemory-policy", "noeviction")?])
+    facts.configure("maxmemory-policy", "noeviction")
 }

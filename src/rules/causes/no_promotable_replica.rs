@@ -46,5 +46,5 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.configure("replica-priority", "100")?])
+    facts.configure("replica-priority", "100")
 }

@@ -70,9 +70,7 @@ fn explain(start: Explanation, facts: &Facts<'_>, maxmemory: Option<u64>, limit:
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let limit = facts.redis.memory_limit(facts.set)?;
-    Some(vec![match facts.redis.maxmemory()? {
-        Some(bytes) => facts
-            .set_in_container("resources/limits/memory", format!("{}Mi", bytes.saturating_mul(2).max(limit / 2 * 3).div_ceil(1 << 20)))?,
-        None => facts.configure("maxmemory", &format!("{}mb", limit >> 21))?,
-    }])
+    let Some(bytes) = facts.redis.maxmemory()? else { return facts.configure("maxmemory", &format!("{}mb", limit >> 21)) };
+    let mebibytes = bytes.saturating_mul(2).max(limit / 2 * 3).div_ceil(1 << 20);
+    Some(vec![facts.set_in_container("resources/limits/memory", format!("{mebibytes}Mi"))?])
 }

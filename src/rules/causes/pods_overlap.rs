@@ -6,7 +6,6 @@ use crate::{
     survival::{Event, result::SymptomKind},
     verdict::{finding::Finding, survival::Cause},
 };
-use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "pods-overlap",
@@ -69,5 +68,5 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![Edit::set(facts.object().filter(|object| object.kind() == "Deployment")?, "/spec/strategy", json!({"type": "Recreate"}))])
+    Some(vec![facts.recreate()?])
 }

@@ -52,9 +52,9 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let lines = facts.lines(server);
     let (line, place) = lines.iter().find(|(line, _)| line.contains("requirepass "))?;
     let written = line.split_once("requirepass ")?.1.split_whitespace().next()?;
-    Some(vec![if line.starts_with("requirepass ") {
-        Edit::Insert { place: place.clone(), lines: vec![format!("masterauth {written}")] }
+    if line.starts_with("requirepass ") {
+        Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("masterauth {written}")] }])
     } else {
-        facts.add_arguments(server, &["--masterauth", written])?
-    }])
+        facts.add_arguments(server, &["--masterauth", written])
+    }
 }

@@ -64,15 +64,13 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if !facts.redis.replicates {
         lines.insert(0, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac;", facts.pod_name(server, 0)?));
     }
-    let mut starts = facts.start_lines(server);
-    starts.retain(|(_, place)| place.column == 0);
+    let starts = facts.script_lines(server);
     if starts.is_empty() {
         let script: Vec<&str> = lines.iter().map(|line| line.trim()).collect();
         return Some(vec![facts.wrap(server, &format!("{} exec \"$@\" $role", script.join(" ")))?]);
     }
     let mut lines: Vec<String> = lines.iter().map(|line| line.strip_suffix(';').unwrap_or(line).to_owned()).collect();
     lines.insert(0, "# Follow the master that the Sentinels name, if any of them is up.".into());
-    // A script often has one start for the first pod and one for the others.
     let edits = |(line, place): &(String, Place)| {
         [Facts::append(line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
     };

@@ -31,11 +31,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, monitor) = unresolved(facts)?;
     let is_a_line = |(line, place): &(String, Place)| line.starts_with("sentinel monitor") && place.line == monitor.place.line;
-    Some(vec![if facts.lines(server).iter().any(is_a_line) {
-        Edit::Insert { place: monitor.place.clone(), lines: vec!["sentinel resolve-hostnames yes".into()] }
+    if facts.lines(server).iter().any(is_a_line) {
+        Some(vec![Edit::Insert { place: monitor.place.clone(), lines: vec!["sentinel resolve-hostnames yes".into()] }])
     } else {
-        facts.add_arguments(server, &["--sentinel", "resolve-hostnames", "yes"])?
-    }])
+        facts.add_arguments(server, &["--sentinel", "resolve-hostnames", "yes"])
+    }
 }
 
 fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {

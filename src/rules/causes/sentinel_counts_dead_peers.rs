@@ -99,8 +99,9 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         return Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("sentinel myid {id}")] }]);
     }
     let arguments = format!("--sentinel myid {id}");
-    Some(vec![match facts.script_line(server) {
-        Some(_) => facts.add_arguments(server, &[&arguments])?,
-        None => facts.wrap(server, &format!("exec \"$@\" {arguments}"))?,
-    }])
+    if facts.script_lines(server).is_empty() {
+        Some(vec![facts.wrap(server, &format!("exec \"$@\" {arguments}"))?])
+    } else {
+        facts.add_arguments(server, &[&arguments])
+    }
 }

@@ -45,7 +45,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (line, place) = facts.start_line(&facts.redis.server)?;
-    let program = line.split([' ', ';']).find(|word| word.ends_with("-server"))?;
-    Some(vec![Edit::replace(&place, "", program, format!("exec {program}"))])
+    let starts = facts.script_lines(&facts.redis.server).into_iter().chain(facts.start_line(&facts.redis.server));
+    let with_exec = starts.filter(|(line, _)| !line.contains("exec ")).map(|(line, place)| {
+        let program = line.split([' ', ';']).find(|word| word.ends_with("-server"))?;
+        Some(Edit::replace(&place, "", program, format!("exec {program}")))
+    });
+    with_exec.collect()
 }
