@@ -1,7 +1,10 @@
 //! Turns a finding into edits, and has the edits that several rules share.
 
 use crate::{
-    manifest::{Edit, Index, ManifestSet, Place, Roles, roles::Server},
+    manifest::{
+        Edit, Index, ManifestSet, Place, Roles,
+        roles::{Monitor, Server},
+    },
     rules::{Facts, Rule},
     verdict::finding::Finding,
 };
@@ -160,6 +163,25 @@ impl Facts<'_> {
             None => Edit::set(object, &format!("{}/{name}", container.pointer), values),
         };
         Some(vec![Edit::FirstOf(self.start_line(server).map(append).into_iter().chain([in_list]).collect())])
+    }
+
+    /// The same for arguments that a shell must expand.
+    pub(super) fn add_shell_arguments(&self, server: &Server, arguments: &str) -> Option<Vec<Edit>> {
+        if self.script_lines(server).is_empty() {
+            Some(vec![self.wrap(server, &format!("exec \"$@\" {arguments}"))?])
+        } else {
+            self.add_arguments(server, &[arguments])
+        }
+    }
+
+    /// Adds `sentinel NAME yes` above the line of this monitor, or else to the command line.
+    pub(super) fn enable_in_sentinel(&self, sentinel: &Server, monitor: &Monitor, name: &str) -> Option<Vec<Edit>> {
+        let is_its_line = |(line, place): &(String, Place)| line.starts_with("sentinel monitor") && place.line == monitor.place.line;
+        if self.lines(sentinel).iter().any(is_its_line) {
+            Some(vec![Edit::Insert { place: monitor.place.clone(), lines: vec![format!("sentinel {name} yes")] }])
+        } else {
+            self.add_arguments(sentinel, &["--sentinel", name, "yes"])
+        }
     }
 
     /// Appends to the command on a line.

@@ -148,6 +148,19 @@ fn configuration_without_effect_is_reported(#[case] fields: &str, #[case] change
     assert_eq!(ids(&findings(fields, &changes, &[])), expected);
 }
 
+#[rstest]
+#[case(json!(["b", "c", "b"]), "b", "sentinel-knows-redis-twice")]
+#[case(json!(["b", "c", "c"]), "b", "no-master")]
+#[case(json!(["b", "c", "b"]), "a", "no-master")]
+fn the_sentinels_are_blamed_for_a_redis_that_follows_itself_if_they_listed_it_twice(
+    #[case] listed: Value,
+    #[case] follows: &str,
+    #[case] id: &str,
+) {
+    let changes = json!({"REDIS/state/redis/follows": follows, "MONITOR/reachable_replicas": listed});
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[problem(Kind::NoMaster)])), [id]);
+}
+
 #[test]
 fn consequences_fold_into_their_cause_with_the_worst_severity() {
     let kinds = [Kind::NoMaster, Kind::Crash, Kind::Crash, Kind::SentinelWithoutMaster].map(problem);

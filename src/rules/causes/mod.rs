@@ -63,6 +63,7 @@ mod sentinel_cannot_log_in;
 mod sentinel_cannot_resolve;
 mod sentinel_config_read_only;
 mod sentinel_counts_dead_peers;
+mod sentinel_knows_redis_twice;
 mod sentinel_monitors_wrong_address;
 mod sentinel_never_starts;
 mod sentinel_quorum_unreachable;
@@ -132,6 +133,7 @@ pub(super) const RULES: &[Rule] = &[
     no_promotable_replica::RULE,
     no_automatic_failover::RULE,
     second_master::RULE,
+    sentinel_knows_redis_twice::RULE,
     no_master::RULE,
     split_brain_writes::RULE,
     too_few_replicas_to_write::RULE,

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{
-        Edit, Place,
+        Edit,
         roles::{Monitor, Server},
     },
     rules::{Facts, Rule, explanation::Explanation},
@@ -30,12 +30,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, monitor) = unresolved(facts)?;
-    let is_a_line = |(line, place): &(String, Place)| line.starts_with("sentinel monitor") && place.line == monitor.place.line;
-    if facts.lines(server).iter().any(is_a_line) {
-        Some(vec![Edit::Insert { place: monitor.place.clone(), lines: vec!["sentinel resolve-hostnames yes".into()] }])
-    } else {
-        facts.add_arguments(server, &["--sentinel", "resolve-hostnames", "yes"])
-    }
+    facts.enable_in_sentinel(server, monitor, "resolve-hostnames")
 }
 
 fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {

@@ -98,10 +98,5 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if let Some((_, place)) = document.find(|(line, _)| line.starts_with("sentinel monitor")) {
         return Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("sentinel myid {id}")] }]);
     }
-    let arguments = format!("--sentinel myid {id}");
-    if facts.script_lines(server).is_empty() {
-        Some(vec![facts.wrap(server, &format!("exec \"$@\" {arguments}"))?])
-    } else {
-        facts.add_arguments(server, &[&arguments])
-    }
+    facts.add_shell_arguments(server, &format!("--sentinel myid {id}"))
 }
