@@ -209,3 +209,11 @@ fn a_volume_at_etc_does_not_hide_the_resolver() {
     let (report, exit) = verify(&manifests, &["--event", "container-killed"]);
     assert_eq!(exit, Some(0), "{report:#}");
 }
+
+/// The second crash would show the fault only if the Sentinels did not promote the first master again.
+#[test]
+fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {
+    let (report, exit) = verify(include_str!("../fixtures/survival/monitor-by-name/redis.yaml"), &["--event", "failover"]);
+    let crashes = report["survival"][0]["results"]["failover"]["failovers"].as_array().map(Vec::len);
+    assert_eq!((report["findings"][0]["id"].as_str(), crashes, exit), (Some("replica-follows-old-master"), Some(1), Some(1)), "{report:#}");
+}

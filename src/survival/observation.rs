@@ -91,7 +91,7 @@ pub(crate) struct Settling {
     pub(crate) waited_ms: u64,
 }
 
-/// One fault. `failover` has up to three, other events one.
+/// One fault. `failover` has up to four, other events one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Fault {

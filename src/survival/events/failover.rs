@@ -3,7 +3,11 @@
 use super::{Destroys, Needs, Spec};
 use crate::{
     fault::{self, Deletion},
-    survival::{Result, run::Run, view::Member},
+    survival::{
+        Result,
+        run::Run,
+        view::{Member, Topology, View},
+    },
     target::{Capability, TargetError},
 };
 use futures::future::try_join_all;
@@ -22,11 +26,13 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
+    let first = run.master();
+    if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run, &first).await? {
+        return Ok(());
+    }
     // The second crash shows what the first one left behind, such as dead Sentinels that still count.
-    for _ in 0..2 {
-        if !crash_master(run).await? || !run.recover(0).await? {
-            return Ok(());
-        }
+    if !crash_master(run).await? || !run.recover(0).await? {
+        return Ok(());
     }
     let master = run.master();
     let container = run.deployment.container(&master);
@@ -46,9 +52,8 @@ async fn inject(run: &Run) -> Result {
 /// Stops the master's pod and lets it be replaced only after the election. Returns whether a replica took over.
 async fn crash_master(run: &Run) -> Result<bool> {
     let (master, target) = (run.master(), run.target());
-    let pod: Vec<Member> = run.view().members.into_iter().filter(|member| member.uid == master.uid).collect();
+    let (pod, restarts_in_place) = (pod_of(run, &master), restarts_in_place(run, &master)?);
     let workload = &run.deployment.server(&master)?.role.id.workload;
-    let restarts_in_place = workload.kind == "Pod" || run.plan.set.get(workload).is_some_and(crate::manifest::Object::is_of_compose);
     let nodes = if restarts_in_place || workload.kind == "DaemonSet" { Vec::new() } else { nodes_to_cordon(run).await? };
     try_join_all(nodes.iter().map(|node| fault::cordon_node(target, node))).await?;
     run.begin_fault(&pod, "crashes");
@@ -71,6 +76,32 @@ async fn crash_master(run: &Run) -> Result<bool> {
     }
     try_join_all(nodes.iter().map(|node| fault::uncordon_node(target, node))).await?;
     Ok(promoted)
+}
+
+/// If the first master came back as master, deletes a replica: it may follow that pod again, although another one is master.
+/// The second crash shows this only if the Sentinels happen not to promote the first master. Returns whether the deployment is healthy.
+async fn replace_replica(run: &Run, first: &Member) -> Result<bool> {
+    let is_back = |member: &Member| member.pod == first.pod && member.run_id != first.run_id;
+    let was_master_again = run.observation.borrow().views.iter().flat_map(View::masters).any(|(member, _)| is_back(member));
+    let view = run.view();
+    let Some((replica, _)) = view.replicas().find(|(member, _)| member.pod != first.pod) else { return Ok(true) };
+    if !was_master_again || view.topology() != Topology::Sentinel || restarts_in_place(run, replica)? {
+        return Ok(true);
+    }
+    let pod = pod_of(run, replica);
+    run.begin_fault(&pod, "is deleted");
+    run.delete(&pod, Deletion::InOrder).await?;
+    run.recover(0).await
+}
+
+/// The Redis and Sentinels in the pod of this one.
+fn pod_of(run: &Run, member: &Member) -> Vec<Member> {
+    run.view().members.into_iter().filter(|other| other.uid == member.uid).collect()
+}
+
+fn restarts_in_place(run: &Run, member: &Member) -> Result<bool> {
+    let workload = &run.deployment.server(member)?.role.id.workload;
+    Ok(workload.kind == "Pod" || run.plan.set.get(workload).is_some_and(crate::manifest::Object::is_of_compose))
 }
 
 /// The nodes that could take the replacement; none if this target may not touch its nodes.
