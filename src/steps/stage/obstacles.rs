@@ -94,8 +94,11 @@ pub(in crate::steps) fn no_program(without: &WithoutProgram, place: &Place) -> F
     let WithoutProgram { container, image, reason, .. } = without;
     let reason =
         reason.clone().unwrap_or_else(|| format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}"));
-    Failure::unsupported(Capability::Program(image.clone()), format!("container {container} at {place} needs it; {reason}"))
-        .standing_at([place.clone()])
+    Failure::unsupported(
+        Capability::Program(image.clone()),
+        format!("container {container} at {place} cannot start without this image; {reason}"),
+    )
+    .standing_at([place.clone()])
 }
 
 #[cfg(test)]
