@@ -61,7 +61,10 @@ impl Trial {
         let fails = |(index, Reported { finding, .. }): &(usize, &Reported)| {
             finding.severity == Severity::Error || causes.contains(index) || finding.accepted.is_none() && is_predicted(finding)
         };
-        findings.iter().enumerate().filter(fails).map(|(_, reported)| reported.clone()).collect()
+        let mut failures: Vec<Reported> = findings.iter().enumerate().filter(fails).map(|(_, reported)| reported.clone()).collect();
+        // Dead Sentinels can hold up an election for four times `failover-timeout`, in every trial that still has them.
+        failures.sort_by_key(|reported| reported.finding.id != "sentinel-counts-dead-peers");
+        failures
     }
 
     /// Why `after` is no improvement on this trial; `None` if the finding is gone and nothing got worse.
