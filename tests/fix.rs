@@ -106,7 +106,8 @@ fn a_service_that_a_reboot_would_leave_down_gets_a_restart_policy(#[case] before
 #[case::a_shell_that_keeps_the_signal("redis-server --save 60 1", "container-terminated", "exec redis-server --save 60 1")]
 fn every_start_in_a_script_gets_the_change(#[case] before: &str, #[case] event: &str, #[case] after: &str) {
     let manifests = |start: &str| {
-        let script = ["echo redis-server starts", "if [ $ROLE ]; then", start, "else", start, "fi", "echo stopped"].join("\n          ");
+        let script = ["echo redis-server starts", "if [ $ROLE ]; then", start, &format!("else {start}; fi # the master"), "echo stopped"]
+            .join("\n          ");
         let command = format!("command: [sh, -c]\n        args:\n        - |\n          {script}");
         let manifests = REDIS.replace("args: [--appendonly, 'yes', --requirepass, not-to-be-shown]", &command);
         manifests.replace("      containers:", "      terminationGracePeriodSeconds: 2\n      containers:")

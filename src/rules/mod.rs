@@ -11,6 +11,7 @@ mod manual;
 #[cfg(test)]
 mod recorded;
 mod repairs;
+mod shell;
 mod start;
 #[cfg(test)]
 mod tests;

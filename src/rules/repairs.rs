@@ -5,13 +5,10 @@ use crate::{
         Edit, Index, ManifestSet, Place, Roles,
         roles::{Monitor, Server},
     },
-    rules::{Facts, Rule},
+    rules::{Facts, Rule, shell},
     verdict::finding::Finding,
 };
 use serde_json::{Value, json};
-
-/// A command with one of these words may name the server's program, but does not start it.
-const NO_START: [&str; 8] = ["echo", "printf", "which", "pidof", "pgrep", "pkill", "killall", "--version"];
 
 /// The edits that may remove a finding; `None` if its rule knows none for these manifests.
 pub(crate) fn repair(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
@@ -106,14 +103,15 @@ impl Facts<'_> {
     fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let is_sentinel = self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id);
         let starts = |line: &str| {
-            let commands = line.split([';', '&', '|']).filter(|command| !command.split([' ', '(']).any(|word| NO_START.contains(&word)));
-            let words = commands.flat_map(str::split_whitespace);
-            let has = |endings: &[&str]| words.clone().any(|word| endings.iter().any(|end| word.ends_with(end)));
+            let words = || line.split([' ', ';']);
+            let has = |endings: &[&str]| words().any(|word| endings.iter().any(|end| word.ends_with(end)));
             let as_sentinel = has(&["redis-sentinel", "valkey-sentinel", "--sentinel"]);
             line.contains(' ') && if is_sentinel { as_sentinel } else { has(&["redis-server", "valkey-server"]) && !as_sentinel }
         };
         let mut lines = self.lines(server);
-        lines.retain(|(line, _)| starts(line));
+        // A script may also name the program in a message, or as a host.
+        let is_run = |place: &Place| server.starts.iter().any(|start| (&start.file, start.line) == (&place.file, place.line));
+        lines.retain(|(line, place)| starts(line) && (place.column > 0 || is_run(place)));
         lines
     }
 
@@ -123,7 +121,7 @@ impl Facts<'_> {
         self.start_lines(server).into_iter().rev().max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
     }
 
-    /// Those of a script, which often has one start for the first pod and one for the others.
+    /// The lines of a script that start this server: often one for the first pod and one for the others.
     pub(super) fn script_lines(&self, server: &Server) -> Vec<(String, Place)> {
         self.start_lines(server).into_iter().filter(|(_, place)| place.column == 0).collect()
     }
@@ -167,15 +165,21 @@ impl Facts<'_> {
 
     /// The same for arguments that a shell must expand.
     pub(super) fn add_shell_arguments(&self, server: &Server, arguments: &str) -> Option<Vec<Edit>> {
-        if self.script_lines(server).is_empty() {
-            Some(vec![self.wrap(server, &format!("exec \"$@\" {arguments}"))?])
-        } else {
+        let container = self.container(server)?;
+        let words = ["command", "args"].into_iter().flat_map(|field| container.items(field));
+        let is_script = |word: &str| self.start_line(server).is_some_and(|(line, _)| line == word);
+        if !self.script_lines(server).is_empty() || words.filter_map(|(_, word)| word.as_str()).any(is_script) {
             self.add_arguments(server, &[arguments])
+        } else {
+            Some(vec![self.wrap(server, &format!("exec \"$@\" {arguments}"))?])
         }
     }
 
-    /// Adds `sentinel NAME yes` above the line of this monitor, or else to the command line.
+    /// Sets `sentinel NAME yes` where it is written, or above the line of this monitor, or else on the command line.
     pub(super) fn enable_in_sentinel(&self, sentinel: &Server, monitor: &Monitor, name: &str) -> Option<Vec<Edit>> {
+        if let Some(setting) = Self::sentinel_setting(sentinel, name) {
+            return Some(vec![Edit::replace(&setting.place, name, setting.values.get(1)?, "yes")]);
+        }
         let is_its_line = |(line, place): &(String, Place)| line.starts_with("sentinel monitor") && place.line == monitor.place.line;
         if self.lines(sentinel).iter().any(is_its_line) {
             Some(vec![Edit::Insert { place: monitor.place.clone(), lines: vec![format!("sentinel {name} yes")] }])
@@ -184,10 +188,9 @@ impl Facts<'_> {
         }
     }
 
-    /// Appends to the command on a line.
+    /// Appends to each command of a line that starts the server.
     pub(super) fn append(line: &str, place: &Place, words: &str) -> Edit {
-        let line = line.trim_end_matches(['\\', '&', ';', ' ']);
-        Edit::replace(place, "", line, format!("{line} {words}"))
+        Edit::replace(place, "", line, shell::with_arguments(line, words))
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.
@@ -199,8 +202,15 @@ impl Facts<'_> {
             let name = name.rsplit("replica").next()?;
             let repeats =
                 |line: &str| line.split_once(name).is_some_and(|(_, rest)| rest.trim_start_matches([' ', '"', '\'']).starts_with(old));
-            let starts = self.script_lines(server).into_iter().filter(|(line, _)| repeats(line)).map(|(_, place)| place);
-            return Some(starts.chain([setting.place.clone()]).map(|place| Edit::replace(&place, name, old, value)).collect());
+            // Other starts of a script may have the same argument.
+            let others = self.lines(server).into_iter().filter(|(line, place)| place.column == 0 && line.contains("--") && repeats(line));
+            return Some(
+                others
+                    .map(|(_, place)| place)
+                    .chain([setting.place.clone()])
+                    .map(|place| Edit::replace(&place, name, old, value))
+                    .collect(),
+            );
         }
         let lines = self.lines(server);
         let is_in_a_file = |name: &str, place: &Place| {

@@ -77,6 +77,8 @@ pub struct Server {
     pub services: Vec<ServicePort>,
     /// Its configuration: files, then arguments.
     pub config: Config,
+    /// Each command of its container that may start a server. A script can have several.
+    pub starts: Vec<Place>,
 }
 
 /// A container that runs Redis or one of its forks.

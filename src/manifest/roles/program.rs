@@ -8,7 +8,7 @@ use super::{
     script::{Launch, Reader, Word, unknown},
     service_links::ServiceLinks,
 };
-use crate::manifest::{Container, expand};
+use crate::manifest::{Container, Place, expand};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Runs {
@@ -23,6 +23,8 @@ pub(super) struct Start {
     pub(super) runs: Runs,
     /// Its server, where its words lead to one.
     pub(super) server: Option<Launch>,
+    /// Each command that may start a server.
+    pub(super) commands: Vec<Place>,
     /// Why its server may be started otherwise than it seems.
     pub(super) hidden: Option<Unknown>,
     /// A way through its script makes it a replica.
@@ -107,11 +109,12 @@ pub(super) fn start(
         .map(|(what, place)| Unknown { why: format!("a part of its start is {what}, which no file of these manifests holds"), place });
     let may_follow = reader.servers.iter().any(follows);
     let several = reader.servers.iter().filter(|server| !server.helps && !follows(server)).count() > 1;
+    let commands = reader.servers.iter().map(|server| server.place.clone()).collect();
     match chosen(container, reader.servers) {
         Some(server) => {
             let choice =
                 || Unknown { why: "its start script can start the server in more than one way".to_owned(), place: server.place.clone() };
-            Start { runs: server.runs, hidden: hidden.or_else(|| several.then(choice)), server: Some(server), may_follow }
+            Start { runs: server.runs, hidden: hidden.or_else(|| several.then(choice)), server: Some(server), commands, may_follow }
         }
         None => {
             let is_asked_for = is_redis || container.ports().iter().any(|port| [6379, 26379].contains(port));
@@ -120,7 +123,7 @@ pub(super) fn start(
                 (true, true) => Runs::Sentinel,
                 (true, false) => Runs::Redis,
             };
-            Start { runs, server: None, hidden, may_follow }
+            Start { runs, server: None, commands, hidden, may_follow }
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{
     environment, mounted,
     script::{is_open, shown},
 };
-use crate::manifest::{Container, Index, ManifestSet, ObjectKey, Place, Workload};
+use crate::manifest::{Index, ManifestSet, ObjectKey, Place, Workload};
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
@@ -84,7 +84,7 @@ pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis 
         replicates,
         budgets: around::selecting(set, workload, "PodDisruptionBudget", "/spec/selector"),
         policies: around::selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
-        server: Server::of(set, container, port, config),
+        server: Server::of(set, seen, port, config),
     }
 }
 
@@ -149,10 +149,11 @@ impl ManifestSet {
 }
 
 impl Server {
-    fn of(set: &Index<'_>, container: &Container<'_>, port: u16, config: Config) -> Self {
+    fn of(set: &Index<'_>, seen: &Seen<'_>, port: u16, config: Config) -> Self {
+        let (container, starts) = (&seen.container, seen.start.commands.clone());
         let tls = Tls::of(container, &config);
         let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
-        Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config }
+        Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config, starts }
     }
 
     /// It was found on this port, whatever its manifests seem to say.
@@ -166,7 +167,7 @@ impl Server {
 pub(super) fn sentinel(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
     let config = config(seen, disk);
     let port = config.value("port").and_then(|value| value.parse().ok()).unwrap_or(26379);
-    Sentinel { monitors: monitors(&config), server: Server::of(set, &seen.container, port, config) }
+    Sentinel { monitors: monitors(&config), server: Server::of(set, seen, port, config) }
 }
 
 fn monitors(config: &Config) -> Vec<Monitor> {

@@ -33,7 +33,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(Explanation::new(server, why).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view).endangers_data())
 }
 
-/// The Sentinels may demote the second master in time, and a run then passes.
+/// A run may miss the fault, for example with only two pods.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let is_fixed = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
