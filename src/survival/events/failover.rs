@@ -16,7 +16,7 @@ use serde::Deserialize as _;
 
 pub(super) const SPEC: Spec = Spec {
     name: "failover",
-    help: "The master crashes and stays away until a replica takes over, twice; then a master freezes and resumes.",
+    help: "The master crashes and stays away until a replica takes over, twice; then a master freezes and resumes. A replica may be deleted between the crashes.",
     compose: Some("failover"),
     needs: Needs::Replicas,
     destroys: Destroys::Pod,
@@ -26,8 +26,7 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let first = run.master();
-    if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run, &first).await? {
+    if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run).await? {
         return Ok(());
     }
     // The second crash shows what the first one left behind, such as dead Sentinels that still count.
@@ -80,11 +79,11 @@ async fn crash_master(run: &Run) -> Result<bool> {
 
 /// If the first master came back as master, deletes a replica: it may follow that pod again, although another one is master.
 /// The second crash shows this only if the Sentinels happen not to promote the first master. Returns whether the deployment is healthy.
-async fn replace_replica(run: &Run, first: &Member) -> Result<bool> {
-    let is_back = |member: &Member| member.pod == first.pod && member.run_id != first.run_id;
-    let was_master_again = run.observation.borrow().views.iter().flat_map(View::masters).any(|(member, _)| is_back(member));
-    let view = run.view();
-    let Some((replica, _)) = view.replicas().find(|(member, _)| member.pod != first.pod) else { return Ok(true) };
+async fn replace_replica(run: &Run) -> Result<bool> {
+    let (before, view) = (run.observation.borrow().before.view.clone(), run.view());
+    let is_old = |member: &Member| before.members.iter().any(|old| old.run_id == member.run_id);
+    let was_master_again = run.observation.borrow().views.iter().flat_map(View::masters).any(|(member, _)| !is_old(member));
+    let Some((replica, _)) = view.replicas().find(|(member, _)| is_old(member)) else { return Ok(true) };
     if !was_master_again || view.topology() != Topology::Sentinel || restarts_in_place(run, replica)? {
         return Ok(true);
     }
