@@ -7,7 +7,7 @@ use crate::{
         observation::{ReadBack, Shard},
         persistence::Persistence,
         replies,
-        view::{Member, View},
+        view::{Member, Problem, ProblemKind, View},
     },
     traffic::{Answer, Comparison, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of},
     wait::Poll,
@@ -251,6 +251,22 @@ impl Run {
         Ok(all)
     }
 
+    /// Records what this master has left of a shard. Returns the comparisons of the writes before and during the event.
+    async fn read_shard(&self, index: usize, master: &Member, during: &Ledger) -> Result<(Comparison, Comparison)> {
+        let (read, earlier) = self.read_earlier(index, master).await?;
+        let in_flight = if during.acknowledged() > 0 { self.compare_on(master, during.clone()).await? } else { Comparison::default() };
+        let files = self.files(index, master).await;
+        let shard = &mut self.observation.borrow_mut().shards[index];
+        (shard.read_back, shard.files_after) = (Some(read), files);
+        Ok((earlier, in_flight))
+    }
+
+    /// After an OOM kill, a Redis may load its data just within the limit, and be killed again by the reads.
+    async fn is_out_of_memory_again(&self, master: &Member) -> Result<bool> {
+        let was_killed = self.observation.borrow().is_oom_killed();
+        Ok(was_killed && self.info(master).await?.is_none_or(|info| master.run_id.as_ref().is_some_and(|id| !info.is("run_id", id))))
+    }
+
     /// Stops the clients and compares their writes with what each master has.
     pub(super) async fn read_back(&self) -> Result<(Ledger, Comparison)> {
         let (mut all, mut lost) = (Ledger::default(), Comparison::default());
@@ -260,17 +276,19 @@ impl Run {
                 |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
             let mut missed = Vec::new();
             if let Some(master) = master.filter(is_readable) {
-                let (read, earlier) = self.read_earlier(index, &master).await?;
-                if during.acknowledged() > 0 {
-                    let in_flight = self.compare_on(&master, during.clone()).await?;
-                    lost.add(&in_flight);
-                    missed = in_flight.missed_unix_ns;
+                match self.read_shard(index, &master, &during).await {
+                    Ok((earlier, in_flight)) => {
+                        lost.add(&in_flight);
+                        lost.add(&earlier);
+                        missed = in_flight.missed_unix_ns;
+                    }
+                    Err(_) if self.is_out_of_memory_again(&master).await? => {
+                        let problem =
+                            Problem::of(ProblemKind::Crash, &master, format!("{} stops again while its data is read", master.pod));
+                        self.observation.borrow_mut().after.get_or_insert_default().problems.push(problem);
+                    }
+                    Err(error) => return Err(error),
                 }
-                lost.add(&earlier);
-                let files = self.files(index, &master).await;
-                let shard = &mut self.observation.borrow_mut().shards[index];
-                shard.read_back = Some(read);
-                shard.files_after = files;
             }
             self.observation.borrow_mut().shards[index].writes = self.summarise(&during, &missed.into_iter().collect());
             if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
