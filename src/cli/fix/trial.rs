@@ -62,8 +62,8 @@ impl Trial {
             finding.severity == Severity::Error || causes.contains(index) || finding.accepted.is_none() && is_predicted(finding)
         };
         let mut failures: Vec<Reported> = findings.iter().enumerate().filter(fails).map(|(_, reported)| reported.clone()).collect();
-        // Dead Sentinels can hold up an election for four times `failover-timeout`, in every trial that still has them.
-        failures.sort_by_key(|reported| reported.finding.id != "sentinel-counts-dead-peers");
+        // A fault of the Sentinels can hold up an election for several times `failover-timeout`, in every trial that still has it.
+        failures.sort_by_key(|reported| !reported.finding.id.starts_with("sentinel-"));
         failures
     }
 
