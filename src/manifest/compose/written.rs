@@ -15,8 +15,8 @@ use std::{
     sync::Arc,
 };
 
-/// Fields whose content is in other files.
-const ELSEWHERE: [&str; 2] = ["env_file", "extends"];
+/// Fields of a service that have no effect on its data.
+const HARMLESS: [&str; 4] = ["ports", "expose", "labels", "logging"];
 
 /// How deep `include` and `extends` are followed.
 const MAX_DEPTH: usize = 8;
@@ -153,9 +153,20 @@ impl Written {
             remarks.push((file.place_of("/include"), format!("`include` is not read without Docker Compose: {REMEDY}")));
         }
         for (name, service) in map(&file.json, "/services") {
-            for field in ELSEWHERE.iter().filter(|field| !service[**field].is_null()) {
-                let place = file.place_of(&format!("/services/{name}/{field}"));
-                remarks.push((place, format!("`{field}` of {name} is not read without Docker Compose: {REMEDY}")));
+            let at = pointer::join("/services", name);
+            if !service["env_file"].is_null() {
+                let place = file.place_of(&format!("{at}/env_file"));
+                remarks.push((place, format!("`env_file` of {name} is not read without Docker Compose: {REMEDY}")));
+            }
+            // A verdict on a part of the service would not hold for the whole.
+            let extends = service.get("extends").map(|_| file.place_of(&format!("{at}/extends")));
+            let overrides = self.files.get(1).and_then(|(_, more)| {
+                let field = map(&more.json, &at).keys().find(|field| !HARMLESS.contains(&field.as_str()))?;
+                Some(more.place_of(&pointer::join(&at, field)))
+            });
+            if let Some(place) = extends.or(overrides) {
+                left_out
+                    .insert(name.clone(), (place, format!("{name} is defined in two places, which only Docker Compose merges: {REMEDY}")));
             }
             let mut texts = Vec::new();
             every_text(service, &mut texts);
@@ -176,4 +187,23 @@ fn variable(text: &str) -> Option<String> {
         let name: String = rest.chars().take_while(|letter| letter.is_ascii_alphanumeric() || *letter == '_').collect();
         (!name.is_empty()).then_some(name)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::overridden("", "command: --appendonly yes", Some("compose.override.yaml"))]
+    #[case::extended(", extends: {file: common.yaml, service: redis}", "ports: [6379]", Some("compose.yaml"))]
+    #[case::only_published("", "ports: [6379]", None)]
+    fn without_docker_compose_no_half_of_a_service_runs(#[case] own: &str, #[case] overriding: &str, #[case] blamed: Option<&str>) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let paths = [("compose.yaml", format!("image: redis{own}")), ("compose.override.yaml", overriding.into())].map(|(name, fields)| {
+            std::fs::write(folder.path().join(name), format!("services: {{redis: {{{fields}}}}}")).expect("written");
+            folder.path().join(name)
+        });
+        let (_, left_out) = Written::read(&paths).expect("two files").as_it_is();
+        assert_eq!(left_out.get("redis").and_then(|(place, _)| place.file.file_name()?.to_str()), blamed);
+    }
 }
