@@ -13,20 +13,45 @@ use serde_json::{Value, json};
 /// The edits that may remove a finding; `None` if its rule knows none for these manifests.
 pub(crate) fn repair(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
     let edits = of_rule(set, finding);
-    match finding.values_key.as_ref().and(finding.place.as_ref()) {
-        Some(place) => in_values(place, &edits.unwrap_or_default()).map(|edit| vec![edit]),
+    match finding.values_key.as_ref().zip(finding.place.as_ref()) {
+        Some((key, place)) => in_values(&finding.id, key, place, &edits.unwrap_or_default()).map(|edit| vec![edit]),
         None => edits,
     }
 }
 
-/// The chart's templates are not the user's, so the value that decides changes: a switch flips, and another gets what the rule would write.
-fn in_values(place: &Place, edits: &[Edit]) -> Option<Edit> {
+/// Words in the keys of values that protect a Redis. No repair changes them.
+const PROTECTING: [&str; 7] = ["auth", "password", "secret", "acl", "tls", "ssl", "networkpolic"];
+/// The rules that ask for persistence, which charts put behind a switch.
+const ASK_FOR_PERSISTENCE: [&str; 4] = ["data-on-no-volume", "data-on-temporary-volume", "persistence-off", "snapshot-only"];
+
+/// The position of a switch that a rule asks for; `None` if the rule is not about this switch.
+fn wanted_position(rule: &str, key: &str) -> Option<bool> {
+    let has = |words: &[&str]| words.iter().any(|word| key.contains(word));
+    match () {
+        () if !ASK_FOR_PERSISTENCE.contains(&rule) => None,
+        () if has(&["ephemeral", "emptydir", "disable"]) => Some(false),
+        () => has(&["persist", "durab", "storage", "volume", "pvc", "aof", "append"]).then_some(true),
+    }
+}
+
+/// The chart's templates are not the user's, so the value that decides changes: a switch to the position that the rule asks for, and another
+/// value to what the rule would write.
+fn in_values(rule: &str, key: &str, place: &Place, edits: &[Edit]) -> Option<Edit> {
+    // The first word may be the name of a subchart, such as `authentik`.
+    let key = key.to_lowercase();
+    if key.split('.').rev().take(2).any(|part| PROTECTING.iter().any(|word| part.contains(word))) {
+        return None;
+    }
     let text = std::fs::read_to_string(&*place.file).ok()?;
     let (_, rest) = text.lines().nth(usize::try_from(place.line).ok()?.checked_sub(1)?)?.split_once(": ")?;
     let old = rest.split(" #").next()?.trim().trim_matches(['"', '\'']);
+    if let Some(position) =
+        [false, true].into_iter().find(|position| rest.contains(&format!(": {position}")) || old == position.to_string())
+    {
+        let wanted = wanted_position(rule, &key).filter(|wanted| *wanted != position)?;
+        return Some(Edit::replace(place, ":", &position.to_string(), wanted.to_string()));
+    }
     let new = match edits {
-        _ if rest.contains(": false") || old == "false" => return Some(Edit::replace(place, ":", "false", "true")),
-        _ if rest.contains(": true") || old == "true" => return Some(Edit::replace(place, ":", "true", "false")),
         [Edit::Replace { from, to, .. }, ..] if old.contains(from) => old.replacen(from, to, 1),
         [Edit::Set { keys, value: Value::String(text), .. }] if keys.is_empty() => text.clone(),
         [Edit::Set { keys, value: Value::Number(number), .. }] if keys.is_empty() => number.to_string(),
@@ -222,5 +247,24 @@ impl Facts<'_> {
             Some((_, place)) => Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("{name} {value}")] }]),
             None => self.add_arguments(server, &[&format!("--{name}"), value]),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::the_password("replica-cannot-log-in", "auth.enabled", true, false)]
+    #[case::tls("clients-cannot-connect", "redis.tls.enabled", true, false)]
+    #[case::a_policy("policy-blocks-replication", "networkPolicy.enabled", true, false)]
+    #[case::a_switch_that_the_rule_does_not_ask_for("probe-kills-redis", "livenessProbe.enabled", true, false)]
+    #[case::persistence_that_is_on("data-on-no-volume", "persistence.enabled", true, false)]
+    #[case::persistence_that_is_off("data-on-temporary-volume", "authentik.persistence.enabled", false, true)]
+    #[case::its_opposite("data-on-temporary-volume", "ephemeral", true, true)]
+    fn a_switch_flips_only_as_the_rule_asks(#[case] rule: &str, #[case] key: &str, #[case] position: bool, #[case] flips: bool) {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, format!("enabled: {position}\n")).expect("written");
+        assert_eq!(in_values(rule, key, &Place { line: 1, ..Place::of_file(&file) }, &[]).is_some(), flips);
     }
 }
