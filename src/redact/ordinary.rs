@@ -4,7 +4,7 @@
 //! out only where something before it says what it is: the key under which a Secret holds it, another key for passwords, or an option that
 //! takes a password. Every other secret is taken out wherever it stands.
 
-use super::names::is_listed;
+use super::{names::is_listed, syntax::is_misspelt};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -20,6 +20,8 @@ const COMMON: &str = "acknowledged admin always app appendonly auth backup basic
 pub(super) struct Ordinary {
     /// Keys and names of the manifests.
     used: BTreeSet<String>,
+    /// The images of the manifests. A hole in one of them would show the secret that is a part of it.
+    images: BTreeSet<String>,
     /// The keys of Secrets, and other names that hold a password.
     keys: BTreeSet<String>,
 }
@@ -28,7 +30,7 @@ impl Ordinary {
     /// Learns the words that an object uses as keys and names.
     pub(super) fn learn(&mut self, object: &Value) {
         let mut words = Vec::new();
-        collect(object, &mut words);
+        collect(object, &mut words, &mut self.images);
         words.retain(|word| !self.used.contains(*word));
         self.used.extend(words.iter().map(|word| (*word).to_owned()));
         if object["kind"] == "Secret" {
@@ -49,6 +51,7 @@ impl Ordinary {
             || (word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
             || is_listed(COMMON, &word.to_ascii_lowercase())
             || self.used.contains(word)
+            || self.images.iter().any(|image| image.contains(word))
     }
 
     /// A pattern for the words, given as alternatives, where they are passwords; the named groups stay.
@@ -58,22 +61,23 @@ impl Ordinary {
         let key = format!(r#"{name}[\\"']*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|\bs/{name}/"#);
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;
+        let misspelt: String = self.keys.iter().filter(|key| is_misspelt(key)).flat_map(|key| [regex::escape(key), "|".into()]).collect();
         let option = format!(
-            r#"(?:requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:"#
+            r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:"#
         );
         format!(r"(?i)(?P<before>{key}|{option})(?:{words})\b{{end-half}}|(?P<user>:|://)(?:{words})(?P<host>@)")
     }
 }
 
-fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>) {
+fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet<String>) {
     match value {
-        Value::Array(items) => items.iter().for_each(|item| collect(item, words)),
+        Value::Array(items) => items.iter().for_each(|item| collect(item, words, images)),
         Value::Object(fields) => {
             for (key, value) in fields {
                 words.push(key);
                 words.extend(value.as_str().filter(|_| key.to_ascii_lowercase().ends_with("name") || key == "namespace"));
-                words.extend(value.as_str().filter(|_| key == "image").into_iter().flat_map(|image| image.split(['/', ':'])));
-                collect(value, words);
+                images.extend(value.as_str().filter(|_| key == "image").map(str::to_owned));
+                collect(value, words, images);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
@@ -139,6 +143,13 @@ mod tests {
             "env": [{"name": "REDIS_PASSWORD", "value": REDACTED}, {"name": "HOST", "value": "redis"}],
         });
         assert_eq!(redactor().json(object), clean);
+    }
+
+    #[test]
+    fn a_password_that_is_part_of_an_image_leaves_no_hole_in_it() {
+        let redactor = Redactor::default();
+        redactor.object(&json!({"image": "ghcr.io/getorchard/web:1", "DB_PASSWORD": "orchard"}));
+        assert_eq!(redactor.text("ghcr.io/getorchard/web:1 DB_PASSWORD=orchard"), "ghcr.io/getorchard/web:1 DB_PASSWORD=[redacted]");
     }
 
     #[test]

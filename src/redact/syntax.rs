@@ -13,6 +13,8 @@ use std::sync::LazyLock;
 const GAP: &str = r#"(?:["']?[ \t]*\r?\n\s*- +|[ \t]+(?:\\\r?\n\s*)?|\\?["']?,\s*)"#;
 /// Redis and Sentinel directives, up to their password.
 const DIRECTIVE: &str = r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~[^\s,]+))~";
+/// The directives that are recognised in spite of a typing error. Redis prints the line that it refuses.
+const OFTEN_MISSPELT: [&str; 5] = ["requirepass", "requirepassword", "masterauth", "primaryauth", "sentinel-pass"];
 /// A client of Redis with some of its arguments.
 const CLIENT: &str = r"(?:cli|benchmark)\b(?:\\\r?\n|\n\s*- |\$\([^)\n]*\)|[^\n;|&)])*?";
 /// Longer values are cut, so that the time to scan a text stays linear.
@@ -59,6 +61,10 @@ static PATTERNS: LazyLock<Vec<(Form, Regex)>> = LazyLock::new(|| {
     let ascii = |pattern: String| pattern.replace(r"\w", "[0-9a-z_]").replace(r"\b", r"(?-u:\b)").replace(r"\B", r"(?-u:\B)");
     patterns.iter().map(|(form, pattern)| (*form, expression(&ascii(format!("(?im){}", pattern.replace('~', GAP)))))).collect()
 });
+/// A word that is about as long as one of [`OFTEN_MISSPELT`], up to its value.
+static LONG_WORD: LazyLock<Regex> = LazyLock::new(|| expression(&format!(r"(?-u:\b)([A-Za-z][-A-Z_a-z]{{7,16}}){GAP}")));
+/// A directive of Sentinel and the name of its master, up to its value.
+static OF_SENTINEL: LazyLock<Regex> = LazyLock::new(|| expression(&format!(r"sentinel ([-A-Z_a-z]{{7,11}} \S+){GAP}")));
 static ACL_USER: LazyLock<Regex> = LazyLock::new(|| expression(r"(?i)(?:set)?user[ \t]+\S+(?:\\\r?\n|[^\n])*"));
 static ACL_RULE: LazyLock<Regex> = LazyLock::new(|| expression(r#"(?i)setuser|[\s"'](?:on|off|allkeys|[+~]\S+)(?:[\s"']|$)"#));
 static ACL_PASSWORD: LazyLock<Regex> = LazyLock::new(|| expression(r#"\s(?P<value>["'][<>]|\\?[<>][^\s<>&]|[#!][0-9a-f]{64})"#));
@@ -107,6 +113,9 @@ pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
             }
         }
     }
+    for (name, end) in misspelt_directives(&text) {
+        add(name, if is_sentence(line_from(&text, end)) { Confidence::Weak } else { Confidence::Strong }, readings_at(end));
+    }
     for user in ACL_USER.find_iter(&text).filter(|user| ACL_RULE.is_match(user.as_str())) {
         for rule in ACL_PASSWORD.captures_iter(user.as_str()).filter_map(|groups| groups.name("value")) {
             let rules = readings_at(user.start() + rule.start());
@@ -118,6 +127,19 @@ pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
         add("", Confidence::Strong, key[1].replace("\\n", " ").split_whitespace().map(ToOwned::to_owned).collect());
     }
     found
+}
+
+/// Each misspelt password directive, and where its value begins.
+fn misspelt_directives(text: &str) -> impl Iterator<Item = (&str, usize)> {
+    let words = [&*LONG_WORD, &*OF_SENTINEL].into_iter().flat_map(|pattern| pattern.captures_iter(text));
+    words.filter_map(|groups| Some((groups.get(1)?.as_str(), groups.get_match().end()))).filter(|(name, _)| is_misspelt(name))
+}
+
+/// Whether a text begins with a password directive that has a typing error.
+pub(super) fn is_misspelt(text: &str) -> bool {
+    let (word, names) = text.split_once(' ').map_or((text, &OFTEN_MISSPELT[..]), |(word, _master)| (word, &["auth-pass"]));
+    let word = word.to_ascii_lowercase();
+    names.iter().any(|name| word.len().abs_diff(name.len()) <= 2 && (1..=2).contains(&strsim::osa_distance(&word, name)))
 }
 
 fn line_from(text: &str, start: usize) -> &str {

@@ -10,6 +10,10 @@ const TEXTS: &[&str] = &[
     "REQUIREPASS\t\"§\"\r\n",
     "# requirepass §",
     "masterauth '§'",
+    "maxmemory 1gb\nrequirepas §",
+    "require-pass §",
+    "redis-server --mastrauth § --port 1",
+    "sentinel authpass mymaster §",
     "tls-key-file-pass §",
     "tls-client-key-file-pass §",
     "sentinel auth-pass mymaster §",
@@ -58,6 +62,7 @@ const TEXTS: &[&str] = &[
 /// Fields of objects, in YAML.
 const FIELDS: &[&str] = &[
     "args: [--requirepass, §, --appendonly, 'yes']",
+    "args: [--requriepass, §, --appendonly, 'yes']",
     "args: [--sentinel, auth-pass, mymaster, §]",
     "args: [--user, app, 'on', '>§', '~*']",
     "{command: [redis-cli], args: [-a, §, ping]}",
