@@ -119,6 +119,63 @@ fn gate_and_a_path_still_give_every_report() {
     assert_eq!(fs::read_dir(folder.path().join("cache/redis-conformance/verdicts")).expect("the cache").count(), 2);
 }
 
+/// `repair.sh` runs `check`, `fix` twice, and `verify` with the sizes of a config file.
+#[test]
+fn check_and_fix_still_give_every_report() {
+    let folder = shop::folder();
+    let output = shop::run(folder.path(), include_str!("repair.sh"));
+    let read = |name: &str| fs::read_to_string(folder.path().join("out").join(name)).expect(name);
+    assert_eq!(read("codes"), "1\n1\n0\n0\n", "{}", String::from_utf8_lossy(&output.stderr));
+    are_as_listed(include_str!("check.tsv"), &[json(&read("check.json"))]);
+    let of_its_rule = |list: &str| list.replace("\tsurvival", "\tdata-on-no-volume");
+    are_as_listed(&of_its_rule(include_str!("sarif.tsv")), &[json(&read("check.sarif"))]);
+    are_as_listed(&of_its_rule(include_str!("gitlab.tsv")), json(&read("check.gitlab")).as_array().expect("a list"));
+    for format in ["text", "junit", "html", "github"] {
+        assert!(read(&format!("check.{format}")).contains("data-on-no-volume"), "{format}");
+    }
+    assert!(read("check.text").contains("\nchecked (exit 1): 1 Redis"), "{}", read("check.text"));
+    are_as_listed(include_str!("fix.tsv"), &[json(&read("refused.json")), json(&read("fix.json"))]);
+    assert_eq!(json(&read("fix.json"))["written"], json!(["broken/shop.yaml"]));
+    let bytes = json(&read("capacity.json"))["survival"][0]["results"]["restart-at-capacity"]["capacity"]["data_bytes"].as_u64();
+    assert!(bytes.is_some_and(|bytes| (1 << 20..8 << 20).contains(&bytes)), "data-size is 2MiB, and the data has {bytes:?} bytes");
+}
+
+#[test]
+fn every_rule_id_is_still_explained() {
+    let output =
+        shop::run(&shop::files(), "for id in $(cat ../rules.txt); do redis-conformance explain $id | grep -q $id || echo $id; done");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "");
+    assert!(include_str!("rules.txt").lines().count() >= 79);
+}
+
+#[test]
+fn failovers_capacity_and_evidence_still_have_their_fields() {
+    use redis_conformance::verdict::survival::Survival;
+
+    for when_full in ["evicts", "refuses", "ends", "continues"] {
+        let released = json!({
+            "redis": "Deployment shop/redis", "container": "redis", "event": "failover", "fate": "keeps", "acknowledged": 3, "lost": 0,
+            "causes": [], "pods": {},
+            "failovers": [{"fault": "why", "old_master": "a", "new_master": "b", "down_ms": 1, "lost": 2, "two_masters": true, "rejoined": true}],
+            "capacity": {
+                "maxmemory_bytes": 1, "memory_limit_bytes": 2, "data_bytes": 3, "predicted_for_bytes": 4, "when_full": when_full, "reply": "OOM",
+                "exit": ["OOMKilled", 137], "peak_memory_bytes": 5, "writes_during_save": 6, "save_failed": true, "claim_bytes": 7,
+                "peak_disk_bytes": 8, "save_cpu_ms": 9, "grace_ms": 10, "load_cpu_ms": 11, "loading_replies": 12, "dropped_bytes": 13,
+                "probes": [{"kind": "liveness", "passes": false, "allows_ms": 14}],
+            },
+            "findings": [{
+                "id": "snapshot-only", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "events": ["failover"],
+                "evidence": ["a line"], "fix": {"text": "how", "verified": true, "safe_for_existing_data": false},
+            }],
+        });
+        let written = json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
+        for pointer in ["/failovers/0", "/capacity", "/findings/0"] {
+            let mut fields = released.pointer(pointer).and_then(Value::as_object).expect("an object").iter();
+            assert_eq!(fields.find(|(name, value)| written.pointer(&format!("{pointer}/{name}")) != Some(value)), None);
+        }
+    }
+}
+
 #[test]
 fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
     use redis_conformance::verdict::survival::Survival;
