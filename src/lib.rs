@@ -18,11 +18,14 @@ pub mod config;
 pub mod evidence;
 #[doc(hidden)]
 pub mod fault;
+mod fix;
+mod gate;
 #[doc(hidden)]
 pub mod image;
 pub mod manifest;
 #[doc(hidden)]
 pub mod monitoring;
+mod problem;
 #[doc(hidden)]
 pub mod redact;
 #[doc(hidden)]
@@ -32,6 +35,7 @@ mod rules;
 pub mod run;
 #[doc(hidden)]
 pub mod runbook;
+mod selection;
 #[doc(hidden)]
 pub mod servers;
 #[doc(hidden)]

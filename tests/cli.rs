@@ -30,6 +30,7 @@ fn text(bytes: &[u8]) -> String {
 #[case::verify(&["verify", "--help"], "verify")]
 #[case::gate(&["gate", "--help"], "gate")]
 #[case::mutate(&["mutate", "--help"], "mutate")]
+#[case::list(&["list", "--help"], "list")]
 #[case::image(&["image", "--help"], "image")]
 #[case::images(&["images", "--help"], "images")]
 #[case::steps(&["steps", "--help"], "steps")]
@@ -45,7 +46,7 @@ fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
 #[rstest]
 #[case::no_command(&[], "Usage")]
 #[case::unknown_command(&["verfy"], "similar subcommand")]
-#[case::nothing_to_verify(&["verify"], "nothing to test: name a path to manifests or a system (mcp, agentsmith, aikernel)")]
+#[case::nothing_to_show(&["demo"], "nothing to test: name a path to manifests or a system (mcp, agentsmith, aikernel)")]
 #[case::unknown_system(&["verify", "agentsmiht"], "did you mean agentsmith?")]
 #[cfg_attr(not(feature = "kind"), case::another_target(&["verify", "mcp", "--target", "kind"], "build it with `cargo build --release --features kind`"))]
 #[cfg_attr(

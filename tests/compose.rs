@@ -4,9 +4,8 @@ use redis_conformance::manifest::ManifestSet;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
-    env,
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt as _,
+    collections::BTreeSet,
+    fs,
     path::Path,
     process::{Command, Output},
 };
@@ -20,13 +19,10 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
     folder
 }
 
-fn verify(folder: &Path, arguments: &[&str], programs: Option<&Path>) -> Output {
-    let path = env::var_os("PATH").expect("a PATH");
-    let path = programs.map(Path::to_owned).into_iter().chain(env::split_paths(&path));
+fn verify(folder: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
         .args(["verify", "--format", "json"])
         .args(arguments)
-        .env("PATH", env::join_paths(path).expect("a PATH"))
         .current_dir(folder)
         .output()
         .expect("the program")
@@ -136,7 +132,7 @@ async fn a_sentinel_can_write_to_its_configuration() {
 fn the_table_has_the_events_that_users_of_docker_compose_know() {
     let service = "services:\n  redis:\n    image: redis:7\n    command: --appendonly yes\n    restart: always\n    ports: ['6379:6379']\n";
     let folder = folder(&[("compose.yaml", service)]);
-    let report = report(&verify(folder.path(), &["compose.yaml"], None));
+    let report = report(&verify(folder.path(), &["compose.yaml"]));
     let redis = &report["survival"][0];
     let results = redis["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
     let seen: Vec<_> = results.values().map(|result| (result["compose"].as_str(), result["fate"].as_str())).collect();
@@ -150,49 +146,69 @@ fn the_table_has_the_events_that_users_of_docker_compose_know() {
 
 #[rstest]
 #[case::beside_its_configuration("command: /data/redis.conf\n    volumes: ['.:/data']", [("restart, up --force-recreate", "keeps"), ("down, up", "keeps")])]
-#[case::in_the_container("command: --dir /tmp", [("restart", "keeps"), ("down, up or up --force-recreate", "loses")])]
+#[case::in_the_container("command: --dir /tmp", [("up --force-recreate", "loses"), ("down, up", "loses")])]
 fn the_place_of_the_data_decides_which_commands_keep_it(#[case] fields: &str, #[case] expected: [(&str, &str); 2]) {
     let service = format!("services:\n  redis:\n    image: redis:7\n    {fields}\n");
     let folder = folder(&[("compose.yaml", &service), ("redis.conf", "appendonly yes\nrequirepass hunter2\n")]);
-    let report = report(&verify(folder.path(), &["compose.yaml", "--event", "container-terminated,pod-deleted"], None));
+    let report = report(&verify(folder.path(), &["compose.yaml", "--event", "container-terminated,pod-deleted"]));
     let results = report["survival"][0]["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
     let seen: Vec<_> = results.values().map(|result| (result["compose"].as_str(), result["fate"].as_str())).collect();
     assert_eq!(seen, expected.map(|(commands, fate)| (Some(commands), Some(fate))), "{report:#}");
 }
 
-/// Stands for Docker Compose, which resolves what the file leaves open.
-const CLIENT: &str = "#!/bin/sh
-test \"$1 $2 $3\" = '--file compose.yaml config' || exit 1
-echo 'WARNING: The PORT variable is not set. Defaulting to a blank string.' >&2
-printf 'services:\\n  redis:\\n    image: redis:7\\n    restart: always\\n    command: [--appendonly, \"yes\"]\\n'
-";
+const MERGED: [(&str, &str); 5] = [
+    (".env", "TAG=7\nLIMIT='20mb'\n"),
+    ("common.yaml", "services:\n  store:\n    image: redis:${TAG}\n    environment: {A: common, B: common}\n"),
+    ("more.env", "C=file\nD=file\n"),
+    (
+        "compose.yaml",
+        "services:\n  redis:\n    extends: {file: common.yaml, service: store}\n    command: [redis-server]\n    env_file: more.env\n    \
+         environment: [B=own, D=own, 'E=${ABSENT:-default}', 'F=$$HOME']\n    volumes: ['old:/data', 'logs:/logs']\nvolumes: {old: {}, new: {}, logs: {}}\n",
+    ),
+    (
+        "compose.override.yaml",
+        "services:\n  redis:\n    command: [--maxmemory, '${LIMIT}']\n    environment: {A: later}\n    volumes: ['new:/data']\n",
+    ),
+];
+
+#[tokio::test]
+async fn files_are_merged_and_resolved_as_docker_compose_does_it() {
+    let written = folder(&MERGED);
+    let config = |line: &str| Command::new("sh").args(["-c", line]).current_dir(written.path()).output().expect("a shell");
+    let output = ["docker compose config", "docker-compose config"].into_iter().map(config).find(|output| output.status.success());
+    let resolved = folder(&[("compose.yaml", &String::from_utf8_lossy(&output.expect("Docker Compose").stdout))]);
+    let mut seen = Vec::new();
+    for folder in [&written, &resolved] {
+        let set = ManifestSet::load(folder.path()).await.expect("a set");
+        let container = set.of_kind("Deployment").next().and_then(|redis| redis.at("/spec/template/spec/containers/0")).expect("Redis");
+        let sorted = |field: &str| container[field].as_array().into_iter().flatten().map(Value::to_string).collect::<BTreeSet<_>>();
+        let claims = set.of_kind("PersistentVolumeClaim").filter_map(|claim| claim.name().rsplit('-').next().map(str::to_owned));
+        seen.push((container["image"].clone(), container["args"].clone(), sorted("env"), claims.collect::<BTreeSet<_>>()));
+    }
+    assert_eq!((&seen[0].1, seen[0].2.len()), (&json!(["--maxmemory", "20mb"]), 6));
+    assert_eq!(seen[0], seen[1]);
+}
 
 #[test]
-fn docker_compose_resolves_variables_and_tells_which_are_not_set() {
-    let compose =
-        "services:\n  redis:\n    image: redis:${TAG}\n    extends: {file: common.yaml, service: redis}\n    expose: ['${PORT}']\n";
-    let (folder, programs) =
-        (folder(&[("compose.yaml", compose)]), folder(&[("docker", "#!/bin/sh\nexit 1\n"), ("docker-compose", CLIENT)]));
-    for program in ["docker", "docker-compose"] {
-        fs::set_permissions(programs.path().join(program), Permissions::from_mode(0o755)).expect("executable");
-    }
-    let output = verify(folder.path(), &["compose.yaml", "--event", "container-killed"], Some(programs.path()));
-    let report = report(&output);
-    assert_eq!(report["survival"][0]["results"]["container-killed"]["fate"], "keeps", "{report:#}");
-    let remarks = report["remarks"].to_string();
-    assert!(remarks.contains("compose.yaml:5:15: the variable PORT is not set"), "{remarks}");
+fn an_unset_variable_is_named_once() {
+    let service = "services:\n  redis:\n    image: redis:7\n    command: --requirepass ${PW:?}\n    environment: ['REDISCLI_AUTH=${PW}']\n";
+    let folder = folder(&[("compose.yaml", service)]);
+    let report = report(&verify(folder.path(), &["--event", "container-terminated"]));
+    assert_eq!(report["survival"][0]["results"]["container-terminated"]["fate"], "keeps", "{report:#}");
+    let naming = report["remarks"].as_array().into_iter().flatten().filter(|remark| remark.to_string().contains(" PW"));
+    assert_eq!(naming.count(), 1, "{}", report["remarks"]);
 }
 
 #[rstest]
-#[case::an_unknown_service("    image: redis:7\n    depends_on:\n      - cache\n", &["compose.yaml:5:9: redis depends on cache", "add it or correct the name"])]
-#[case::no_image("    build: .\n", &["compose.yaml:3:5: redis is built and has no image", "docker compose build"])]
-#[case::an_open_variable("    image: redis:${TAG:?which}\n", &["compose.yaml:3:18: ", "variable TAG"])]
-#[case::no_yaml("    image: [redis\n", &["compose.yaml:"])]
-fn what_cannot_be_run_is_named_with_its_line(#[case] service: &str, #[case] expected: &[&str]) {
+#[case::an_unknown_service("    image: redis:7\n    depends_on:\n      - cache\n", 3, &["compose.yaml:5:9: redis depends on cache", "add it or correct the name"])]
+#[case::no_image("    build: .\n", 4, &["redis is built and has no image", "docker compose build", r#""line": 3"#])]
+#[case::a_variable_that_decides("    image: redis:7\n    command: --appendonly ${AOF}\n", 4, &["the unset variable AOF decides `appendonly`"])]
+#[case::no_yaml("    image: [redis\n", 3, &["compose.yaml:"])]
+fn what_cannot_be_run_is_named_with_its_line(#[case] service: &str, #[case] code: i32, #[case] expected: &[&str]) {
     let folder = folder(&[("compose.yaml", &format!("services:\n  redis:\n{service}"))]);
-    let output = verify(folder.path(), &["."], None);
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{told}");
+    let output = verify(folder.path(), &["."]);
+    let told = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{told}");
     for words in expected {
         assert!(told.contains(words), "{words:?} is not in {told:?}");
     }

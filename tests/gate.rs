@@ -243,7 +243,6 @@ fn forgetful() -> String {
 }
 
 const COMPOSE: &str = "services:\n  redis:\n    image: redis:7\n    command: redis-server /r.conf\n    volumes: ['../conf/r.conf:/r.conf', 'data:/data']\nvolumes: {data: {}}\n";
-const USES_CONFIG: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: jobs}\nspec:\n  containers: [{name: redis, image: 'redis:7', args: [/c/r.conf], volumeMounts: [{name: c, mountPath: /c}]}]\n  volumes: [{name: c, configMap: {name: jobs}}]\n";
 const CONFIG: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: jobs}\ndata: {r.conf: 'appendonly yes'}\n";
 const CLAIM: &str = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: jobs}\nspec:\n  serviceName: jobs\n  selector: {matchLabels: {app: jobs}}\n  template:\n    metadata: {labels: {app: jobs}}\n    spec:\n      containers: [{name: redis, image: 'redis:7', args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}]\n  volumeClaimTemplates:\n  - metadata: {name: data}\n    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
 
@@ -255,7 +254,6 @@ fn a_file_that_a_compose_file_mounts_belongs_to_it() {
 }
 
 #[rstest]
-#[case::an_object_in_another_folder(&[("a/jobs.yaml", USES_CONFIG), ("b/c.yaml", CONFIG)], ("b/c.yaml", CONFIG.replace("yes", "no")), "a uses ConfigMap default/jobs, which is in b/c.yaml")]
 #[case::another_claim(&[("a/jobs.yaml", CLAIM)], ("a/jobs.yaml", CLAIM.replace("name: data", "name: files")), "no longer mounts the claim default/data-jobs")]
 #[case::unreadable_before(&[("a/jobs.yaml", "redis: [\n")], ("a/jobs.yaml", CLAIM.to_owned()), "a could not be read as it was before")]
 fn what_no_test_shows_is_not_decided(#[case] before: &[(&str, &str)], #[case] after: (&str, String), #[case] words: &str) {
@@ -268,10 +266,17 @@ fn two_redis_of_one_name_are_not_taken_for_one() {
     let copies = |arguments: &str| [("a/one/jobs.yaml", CLAIM.replace("'yes'", arguments)), ("a/two/jobs.yaml", CLAIM.to_owned())];
     let (before, after) = (copies("'yes'"), copies("'no'"));
     let [before, after] = [&before, &after].map(|files| files.each_ref().map(|(name, text)| (*name, text.as_str())));
-    let (code, told) = between(&before, &after, &["a"]);
-    assert!(code == Some(4) && told.contains("is defined again at"), "{code:?} {told}");
-    let (code, told) = between(&before, &after, &[]);
-    assert!(code == Some(1) && told.contains("in a/one"), "{code:?} {told}");
+    for named in [&["a"][..], &[]] {
+        expect(&between(&before, &after, named), 1, "in a/one");
+    }
+}
+
+#[test]
+fn an_object_in_another_folder_is_tested_with_its_redis() {
+    let redis = CLAIM.replace("--appendonly, 'yes'", "/c/r.conf").replace("volumeMounts: [", "volumeMounts: [{name: c, mountPath: /c}, ");
+    let redis = redis.replace("      containers:", "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:");
+    let output = between(&[("a/jobs.yaml", &redis), ("b/c.yaml", CONFIG)], &[("b/c.yaml", &CONFIG.replace("yes", "no"))], &[]);
+    expect(&output, 1, "keeps all writes → LOSES writes");
 }
 
 #[test]

@@ -391,7 +391,7 @@ fn words_that_a_script_hands_on_keep_their_lines() {
 #[case::a_file_of_the_image("exec redis-server /image.conf", "requirepass", "/image.conf")]
 #[case::a_folder_of_the_cluster("cd \"/data/$ADDRESS\"\nexec redis-server", "dir", "cd \"/data")]
 #[case::a_text_that_is_edited_beyond_reading(
-    "sed 's/\\(port\\).*/\\1 7/' /etc/redis/redis.conf > /tmp/r.conf\nexec redis-server /tmp/r.conf",
+    "sed 's/\\(.*\\)/\\1 7/' /etc/redis/redis.conf > /tmp/r.conf\nexec redis-server /tmp/r.conf",
     "port",
     "# a comment"
 )]

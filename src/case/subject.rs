@@ -156,6 +156,13 @@ impl Subject {
         needed.await.clone()
     }
 
+    /// What Redis needs of the set as an upgrade applies it; `None` if that is [`Self::needed`].
+    pub(crate) async fn upgraded(&self) -> Option<ManifestSet> {
+        let set = self.manifests().await.ok()?;
+        let set = self.releases()?.upgraded(&set)?;
+        Some(set.relevant(&Roles::of(&set)).set)
+    }
+
     /// What Redis needs of the manifests that run before an upgrade; `None` if none were named.
     pub(crate) async fn old(&self) -> Option<Rendered> {
         let OldManifests { path, is_supplied } = self.old.as_ref()?;
@@ -218,8 +225,8 @@ impl Subject {
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             images.extend(container.ports().into_iter().filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))));
         }
-        let project = compose::load_with_images(&folder, images).await.transpose()?;
-        Some(Variant::Overlay(folder, project.map(Arc::new).map_err(Arc::new)))
+        let project = compose::load(&compose::files_of(&folder), &images).transpose()?;
+        Some(Variant::Overlay(folder, project.map(|(set, _)| Arc::new(set)).map_err(Arc::new)))
     }
 
     /// What became of the releases of the system's manifests, once they are rendered.
@@ -234,13 +241,21 @@ impl Subject {
         if let Some(known) = rendered.get(path) {
             return known.clone();
         }
-        let set = Box::pin(ManifestSet::load_with_releases(path)).await.map_err(Arc::new).map(|(set, releases)| {
-            if path == self.system.manifests {
-                self.releases.get_or_init(|| releases);
-            }
-            Arc::new(set)
-        });
+        let set = self.keep_releases(path, Box::pin(ManifestSet::load_with_releases(path)).await);
         rendered.insert(path.to_path_buf(), set.clone());
         set
+    }
+
+    /// Takes what the inventory has loaded for a path.
+    pub(crate) async fn take(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) {
+        self.rendered.lock().await.insert(path.to_owned(), self.keep_releases(path, loaded));
+    }
+
+    fn keep_releases(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) -> Rendered {
+        let (set, releases) = loaded.map_err(Arc::new)?;
+        if path == self.system.manifests {
+            self.releases.get_or_init(|| releases);
+        }
+        Ok(Arc::new(set))
     }
 }

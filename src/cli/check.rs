@@ -3,29 +3,29 @@
 use super::{
     Arguments, Problem,
     charts::ChartFlags,
-    home::near,
+    list::inventory,
     output::{print, tell},
     report_file::{ReportFile, among},
 };
 use crate::{
     config::Config,
     evidence::Excerpts,
-    manifest::{Index, ManifestError, ManifestSet, Roles, STANDARD_INPUT, Untested, normal, unknown_servers},
+    manifest::{
+        Index, ManifestError, Roles, Untested,
+        inventory::{Deployment, Kind},
+        normal, partly_unknown, unknowable,
+    },
     redact::Redactor,
-    report::{PREDICTED_FORMATS, Predicted, Style},
+    report::{Listed, PREDICTED_FORMATS, Predicted, Style},
     rules,
+    selection::{near, problem_of},
     verdict::{
         Exit, Reported,
         finding::{Basis, Finding, Severity},
     },
 };
-use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};
-use std::{
-    io,
-    path::{Path, PathBuf},
-    thread,
-};
+use std::{io, path::PathBuf, thread};
 
 /// Predict problems from the manifests alone, without starting anything.
 #[derive(Debug, Args)]
@@ -33,10 +33,13 @@ use std::{
 Exits with 1 if there is an error, and with 4 if there is no Redis or one cannot be checked. `accept:` in the config file waives a finding.
 
 Examples:
-  # Check a folder; `verify` shows whether the risks are real
+  # Check every Redis below the current folder; `verify` shows whether the risks are real
+  redis-conformance check
+
+  # Check one deployment
   redis-conformance check path/to/k8s")]
 pub(super) struct Check {
-    /// Manifests, as for `verify`. Each path is one set.
+    /// Manifests, as for `verify`. Compose files that are given together are merged.
     #[arg(value_name = "PATH", default_value = ".")]
     paths: Vec<PathBuf>,
 
@@ -58,6 +61,10 @@ pub(super) struct Check {
     /// Format of the report on standard output.
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(PREDICTED_FORMATS.iter().map(|format| format.name)))]
     format: String,
+
+    /// Also show every remark.
+    #[arg(short, long)]
+    verbose: bool,
 }
 
 impl Check {
@@ -65,12 +72,12 @@ impl Check {
         let config = arguments.config()?;
         thread::spawn(Redactor::compile_patterns);
         self.reports.iter().try_for_each(ReportFile::check)?;
-        self.charts.options(&self.values, &[], &config).apply();
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-        let mut predicted = Predicted { strict: self.strict, ..Predicted::default() };
-        for path in &self.paths {
-            runtime.block_on(check(path, &config, &mut predicted))?;
+        let inventory = inventory(&self.paths, &self.values, &self.charts, &config)?;
+        let mut predicted =
+            Predicted { strict: self.strict, verbose: self.verbose, without_redis: inventory.without_redis, ..Predicted::default() };
+        predicted.remarks = inventory.remarks;
+        for deployment in inventory.deployments {
+            check(deployment, &config, &mut predicted)?;
         }
         predicted.findings.sort_by_key(|reported| std::cmp::Reverse(reported.finding.severity));
         for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
@@ -81,9 +88,10 @@ impl Check {
     }
 }
 
-async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Result<(), Problem> {
-    let (system, redactor) = (path.display().to_string(), Redactor::default());
-    let findings = match Box::pin(ManifestSet::load_without_roles(if system == "-" { Path::new(STANDARD_INPUT) } else { path })).await {
+fn check(deployment: Deployment, config: &Config, predicted: &mut Predicted) -> Result<(), Problem> {
+    let (mut listed, redactor) = (Listed::of(&deployment), Redactor::default());
+    let Deployment { name: system, candidate, loaded, .. } = deployment;
+    let findings = match loaded {
         Ok((set, releases)) => {
             let index = Index::of(&set);
             let roles = Roles::of_index(&index);
@@ -92,32 +100,30 @@ async fn check(path: &Path, config: &Config, predicted: &mut Predicted) -> Resul
                 rules::check(&index, &roles)
             });
             releases.teach_secrets(&redactor);
-            findings.extend(releases.untested.iter().chain(&unknown_servers(&index, &roles)).map(
-                |Untested { subject, place, reason, .. }| Finding {
-                    id: "not-tested".into(),
-                    severity: Severity::Untested,
-                    ..rules::failed_start(subject.clone(), format!("It was not checked: {reason}"), Some(place.clone()))
-                },
-            ));
-            predicted.redis += roles.redis.len();
+            let unknowable = unknowable(&index, &roles);
+            findings.extend(releases.untested.iter().chain(&unknowable).map(|Untested { subject, place, reason, .. }| {
+                Finding::not_tested(subject.clone(), format!("It was not checked: {reason}"), Some(place.clone()))
+            }));
+            listed.unknown = partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)).collect();
+            predicted.remarks.extend(set.remarks.iter().map(|(place, words)| redactor.text(&format!("{place}: {words}"))));
             findings
         }
-        Err(error @ ManifestError::Missing { .. }) => return Err(Problem::usage(error)),
         Err(error) if error.is_a_finding() || matches!(error, ManifestError::NotYaml { .. }) => {
-            vec![rules::failed_start(system.clone(), error.to_string(), Some(error.place()))]
+            vec![rules::failed_start(candidate.name(), error.to_string(), Some(error.place()))]
         }
-        Err(error) => return Err(anyhow::Error::new(error).into()),
+        Err(error) => return Err(problem_of(error)),
     };
+    predicted.deployments.push(listed);
     let mut excerpts = Excerpts::default();
     for mut finding in findings {
-        let file = finding.place.as_ref().map_or_else(|| normal(path), |place| normal(&place.file));
+        let file = finding.place.as_ref().map_or_else(|| normal(candidate.path()), |place| normal(&place.file));
         let mut waivers = config.accept.iter().filter(|entry| entry.path.as_ref().is_none_or(|below| file.starts_with(normal(below))));
         if let Some(waiver) = waivers.find(|entry| entry.finding == finding.id) {
             (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
         }
         (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);
         let line = finding.place.as_ref().and_then(|place| excerpts.read(place, &redactor));
-        predicted.findings.push(Reported::new(finding, &system, line));
+        predicted.findings.push(Reported { of_compose: candidate.kind == Kind::Compose, ..Reported::new(finding, &system, line) });
     }
     Ok(())
 }

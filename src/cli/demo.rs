@@ -82,7 +82,7 @@ impl Reader {
 impl Demo {
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
-        self.what.names(&arguments.config()?)?;
+        self.what.selection().names(&arguments.config()?)?;
         for path in &self.record {
             let opened = File::options().create(true).append(true).open(path);
             opened.with_context(|| format!("the recording {} cannot be written", path.display()))?;
@@ -145,7 +145,7 @@ impl Demo {
 
     /// What is shown, in the order of the documents.
     fn scenes(&self, session: &Session) -> Vec<Case> {
-        let cases = Case::of(&session.subjects, 1, |guarantee, _| self.what.takes(guarantee));
+        let cases = Case::of(&session.subjects.all, 1, |guarantee, _| self.what.selection().takes(guarantee));
         let cases = session.wait_for(Case::known_to_compose(cases));
         let (chosen, others): (Vec<Case>, Vec<Case>) = cases.into_iter().partition(|case| case.is_tagged(TAG));
         if !chosen.is_empty() {

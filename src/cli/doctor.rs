@@ -2,9 +2,10 @@
 
 mod checks;
 
-use super::{Arguments, Problem, output::print, target::is_without_registries};
+use super::{Arguments, Problem, output::print};
 use crate::{
     report::{Paint, Style},
+    target::image::is_without_registries,
     verdict::Exit,
 };
 pub(super) use checks::Found;

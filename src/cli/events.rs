@@ -1,40 +1,10 @@
 //! The events that a command line names.
 
-use crate::verdict::survival::Event;
+use crate::{selection::Choice, verdict::survival::Event};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use std::fmt;
-
-/// One value of `--event`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
-    /// Those that run without `--event`.
-    Default,
-    All,
-    One(Event),
-}
-
-impl Choice {
-    pub(super) fn includes(self, event: Event) -> bool {
-        match self {
-            Self::Default => !event.is_on_request(),
-            Self::All => true,
-            Self::One(named) => named == event,
-        }
-    }
-}
-
-impl fmt::Display for Choice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Default => "default",
-            Self::All => "all",
-            Self::One(event) => event.name(),
-        })
-    }
-}
 
 fn names() -> impl Iterator<Item = PossibleValue> {
-    Event::ALL.iter().map(|event| PossibleValue::new(event.name()).help(event.meaning()))
+    Event::ALL.iter().map(|event| PossibleValue::new(event.name()).aliases(event.alias()).help(event.meaning()))
 }
 
 /// Takes the name of an event.

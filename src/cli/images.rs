@@ -4,13 +4,14 @@ use super::{
     Arguments, Problem,
     output::{print, tell},
     progress::{cancelled_by_signals, send, shown},
-    target::{is_without_registries, with_registries},
+    target::with_registries,
 };
 use crate::{
     image::{Pull, Removal, Store},
-    manifest::{ManifestSet, Roles, Workload},
+    manifest::{Roles, Workload, inventory::Inventory},
     report::{Event, size},
-    target::image::{Programs, cache},
+    selection::problem_of,
+    target::image::{Programs, cache, is_without_registries},
     time::written,
     verdict::Exit,
 };
@@ -162,10 +163,18 @@ pub(super) async fn images(name: &str) -> Result<Vec<String>, Problem> {
         let is_path = name.starts_with(['.', '/']) || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
         return if is_path { Err(Problem::usage(format!("{name} does not exist"))) } else { Ok(vec![name.to_owned()]) };
     }
-    let set = ManifestSet::load(path).await.map_err(anyhow::Error::from)?;
-    let needed = set.relevant(&Roles::of(&set)).set;
-    let containers = needed.objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers());
-    Ok(containers.filter_map(|container| Some(container.json.get("image")?.as_str()?.to_owned())).collect())
+    let mut images = Vec::new();
+    for deployment in Inventory::of(&[path.to_owned()]).await.map_err(problem_of)?.deployments {
+        let (set, _) = deployment.loaded.map_err(problem_of)?;
+        let needed = set.relevant(&Roles::of(&set)).set;
+        let containers = needed.objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers());
+        images.extend(
+            containers
+                .filter(|_| !deployment.redis.is_empty())
+                .filter_map(|container| Some(container.json.get("image")?.as_str()?.to_owned())),
+        );
+    }
+    Ok(images)
 }
 
 /// Takes the images of an archive into the cache.

@@ -58,7 +58,7 @@ impl LimitFlags {
         for (flag, limit) in [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)] {
             let Some(limit) = limit else { continue };
             run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
-            if run.verdict.events().next().is_none() {
+            if run.verdict.events().next().is_none() && run.unmeasured.is_none() {
                 run.unmeasured = Some(format!("{flag}: nothing was measured; it applies to the events of `verify PATH`"));
             }
         }
@@ -69,8 +69,9 @@ impl LimitFlags {
 /// Whether the tested manifests, or the file with the workload of this Redis, are at or below `path`.
 fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
     let is_below = |file: &Path| matches!((file.canonicalize(), path.canonicalize()), (Ok(file), Ok(path)) if file.starts_with(&path));
-    session.subjects.iter().filter(|subject| subject.system.name == system).any(|subject| {
+    session.subjects.all.iter().filter(|subject| subject.system.name == system).any(|subject| {
         is_below(&subject.system.manifests)
+            || session.subjects.same.get(system).is_some_and(|same| same.iter().any(|overlay| is_below(overlay.path())))
             || session
                 .wait_for(subject.manifests())
                 .is_ok_and(|set| set.objects.iter().any(|object| object.key().to_string() == redis && is_below(&object.place.file)))

@@ -2,7 +2,6 @@
 
 mod charts;
 mod check;
-mod child_report;
 mod clean;
 mod completions;
 mod demo;
@@ -11,17 +10,16 @@ mod events;
 mod fix;
 mod gate;
 mod hidden;
-mod home;
 mod image;
 mod images;
 mod keep;
 mod limits;
+mod list;
 mod mutate;
 mod output;
 #[cfg(test)]
 mod pages;
 mod panics;
-mod problem;
 mod progress;
 mod report_file;
 mod session;
@@ -32,13 +30,13 @@ mod what;
 
 use crate::{
     config::Config,
+    problem::Problem,
     report::{ColorWhen, Style},
     target::local::node,
     verdict::Exit,
 };
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::tell;
-use problem::Problem;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
 use tracing::Level;
 use tracing_subscriber::{
@@ -71,6 +69,7 @@ enum Command {
     Gate(gate::Gate),
     Fix(fix::Fix),
     Check(check::Check),
+    List(list::List),
     Explain(check::Explain),
     Demo(demo::Demo),
     Mutate(mutate::Mutate),
@@ -131,12 +130,13 @@ impl Arguments {
     fn outside(&self) -> ExitCode {
         let style = Style::of(&io::stdout(), self.color);
         let done = match &self.command {
-            Command::Verify(verify) => verify.check(self).and_then(|()| self.run(&verify.what())),
+            Command::Verify(verify) => verify.check(self).and_then(|what| self.run(&what)),
             Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything())),
             Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what)),
             Command::Gate(gate) => gate.run(self).map(Into::into),
             Command::Fix(fix) => fix.run(self).map(Into::into),
             Command::Check(check) => check.run(self).map(Into::into),
+            Command::List(list) => list.run(self).map(Into::into),
             Command::Explain(explain) => explain.run().map(|()| Exit::Conformant.into()),
             Command::Image(image) => image.run(self).map(Into::into),
             Command::Images(images::Images { action: images::Action::Ls }) => images::list(self).map(Into::into),

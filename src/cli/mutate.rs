@@ -2,7 +2,6 @@
 
 use super::{
     Arguments, Problem,
-    home::near,
     output::{print, tell},
     panics,
     progress::shown,
@@ -14,6 +13,7 @@ use crate::{
     mutants,
     report::{Purpose, Style, mutation_json, mutation_text, nearby},
     run::{Keeping, Trial},
+    selection::near,
     survival::events::Needs,
     verdict::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
 };
@@ -66,7 +66,7 @@ enum TableFormat {
 impl Mutate {
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
-        self.what.or_everything().names(&arguments.config()?)?;
+        self.what.or_everything().selection().names(&arguments.config()?)?;
         let known: Vec<&str> = mutants::all().map(|mutant| mutant.name).collect();
         for wanted in &self.mutants {
             if !known.contains(&wanted.as_str()) {
@@ -84,12 +84,13 @@ impl Mutate {
         let what = self.what.or_everything();
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
-        let mut trials = Trial::of(&session.subjects, |mutant| {
-            self.what.takes(mutant.guarantee) && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
+        let mut trials = Trial::of(&session.subjects.all, |mutant| {
+            self.what.selection().takes(mutant.guarantee)
+                && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
         });
         trials.retain(|trial| match (trial.baseline[0].event().map(|event| event.spec().needs), &trial.mutant.change) {
             (Some(Needs::Any | Needs::OldManifests | Needs::Request), _) => {
-                trial.system != super::what::REPLICATED || !self.what.names_given().is_empty()
+                trial.system != super::what::REPLICATED || !self.what.selection().names_given().is_empty()
             }
             // The mutants of failover fit only some manifests.
             (Some(_), mutants::Change::Objects(change)) => {

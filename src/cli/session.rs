@@ -7,16 +7,17 @@ use super::{
     what::What,
 };
 use crate::{
-    case::{Case, Provider, Subject},
+    case::{Case, Provider},
     config::Config,
     evidence::{Clock, Store, run_id},
-    report::{Event, Purpose, Run},
+    report::{Event, Purpose, Run, same_redis},
     run::{Keeping, Kept, Runner},
+    selection::Subjects,
     time::rfc3339,
     verdict::{ScenarioResult, Verdict},
 };
 use anyhow::Context as _;
-use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
+use std::{collections::BTreeSet, path::Path, thread::JoinHandle, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
@@ -28,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct Session {
     pub(super) id: String,
     pub(super) clock: Clock,
-    pub(super) subjects: Vec<Arc<Subject>>,
+    pub(super) subjects: Subjects,
     runner: Runner,
     runtime: Runtime,
     progress: Option<JoinHandle<()>>,
@@ -54,13 +55,12 @@ impl Session {
         let id = run_id(clock.began(), std::process::id());
         let store = Store::open(&what.evidence, &id, clock).map_err(anyhow::Error::from)?;
         panics::keep_in(store.folder().to_path_buf());
-        let subjects = what.subjects(config, &store.folder().join("sources"))?;
         let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
-        let mut session = Self { id, clock, subjects, runner, runtime, progress: Some(progress), cancel };
-        if let Err(problem) = session.read_manifests().and_then(|()| session.prepare()) {
+        let mut session = Self { id, clock, subjects: Subjects::default(), runner, runtime, progress: Some(progress), cancel };
+        if let Err(problem) = session.read_manifests(what, config).and_then(|()| session.prepare()) {
             // The progress thread uses the runtime, which ends with the session.
             session.finish();
             return Err(problem);
@@ -69,8 +69,11 @@ impl Session {
     }
 
     /// Ends the run before anything starts if manifests cannot be read: no promise can then be tested.
-    fn read_manifests(&self) -> Result<(), Problem> {
-        for subject in &self.subjects {
+    fn read_manifests(&mut self, what: &What, config: &Config) -> Result<(), Problem> {
+        let (selection, spare) = (what.selection(), self.folder().join("sources"));
+        let subjects = self.wait_for(self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))));
+        self.subjects = subjects.ok_or_else(Problem::interrupted)??;
+        for subject in &self.subjects.all {
             if let Err(error) = self.wait_for(subject.manifests())
                 && !error.is_a_finding()
             {
@@ -88,6 +91,9 @@ impl Session {
 
     /// Gets ready what all cases share; what is there of it when that fails, or is interrupted, is taken back.
     fn prepare(&self) -> Result<(), Problem> {
+        if self.subjects.all.is_empty() {
+            return Ok(());
+        }
         let provider = &self.runner.provider;
         let prepared = self.runtime.block_on(async {
             tokio::select! {
@@ -103,6 +109,9 @@ impl Session {
 
     /// Tries the cases, and gives their results in the same order.
     pub(super) fn try_cases(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
+        if self.subjects.all.is_empty() {
+            return Vec::new();
+        }
         let selected = cases.iter().map(|case| case.guarantee.clone()).collect();
         let started = Event::RunStarted { run_id: self.id.clone(), purpose, selected, jobs: self.runner.jobs };
         send(&self.runner.events, started);
@@ -136,9 +145,9 @@ impl Session {
             took,
             strict: false,
             required: Vec::new(),
-            chosen_by: what.chosen_by(config),
-            limited_by: what.limited_by(),
-            unmeasured: None,
+            chosen_by: what.selection().chosen_by(config),
+            limited_by: what.selection().limited_by(),
+            unmeasured: Some(self.subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty()),
             bug: panics::any(),
             verdict,
         }
@@ -151,7 +160,14 @@ impl Session {
 
     /// What the reader must know of the systems as a whole; once, however many it is true of.
     pub(super) fn remarks(&self) -> BTreeSet<String> {
-        self.subjects.iter().flat_map(|subject| subject.remarks()).map(|remark| self.runner.store.redactor().text(&remark)).collect()
+        let Subjects { all, same, remarks, .. } = &self.subjects;
+        let same = same.iter().filter_map(|(name, same)| same_redis(name, same));
+        all.iter()
+            .flat_map(|subject| subject.remarks())
+            .chain(same)
+            .chain(remarks.iter().cloned())
+            .map(|remark| self.runner.store.redactor().text(&remark))
+            .collect()
     }
 
     /// Where cases run.

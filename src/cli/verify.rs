@@ -1,9 +1,7 @@
 //! `verify`: holds promises against manifests and reports what became of each.
 
 use super::{
-    Arguments, Problem,
-    events::{self, Choice},
-    keep,
+    Arguments, Problem, events, keep,
     limits::{self, LimitFlags},
     output::{print, tell},
     progress::shown,
@@ -14,8 +12,10 @@ use super::{
 use crate::{
     case::{Case, OldManifests},
     config::Config,
+    manifest::compose,
     report::{FORMATS, Format, Purpose, Run, Style, nearby},
     run::Keeping,
+    selection::Choice,
     spec::{Scenario, Tags},
     verdict::{Exit, Verdict, survival::Event},
 };
@@ -27,7 +27,10 @@ use std::{io, path::PathBuf};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  # Test your own manifests
+  # Test every Redis below the current folder
+  redis-conformance verify
+
+  # Test one deployment
   redis-conformance verify path/to/k8s
 
   # Test your manifests against the guarantees of a system
@@ -93,7 +96,7 @@ pub(super) struct Verify {
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(FORMATS.iter().map(|format| format.name)))]
     format: String,
 
-    /// Also show what was measured for the guarantees that hold.
+    /// Also show every remark, the table of each deployment, and what was measured for the guarantees that hold.
     #[arg(short, long)]
     verbose: bool,
 }
@@ -111,21 +114,24 @@ fn crowded(verdict: &Verdict) -> Option<String> {
 
 impl Verify {
     /// What is tested, with the manifests of `--from`.
-    pub(super) fn what(&self) -> What {
-        let mut what = self.what.clone();
+    fn what(&self, config: &Config) -> What {
+        let mut what = self.what.or_here(config);
         what.old = self.from.clone().map(|path| OldManifests { path, is_supplied: self.from_supplied });
         what
     }
 
     /// Finds out, before anything starts, what would make the run useless.
-    pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
+    pub(super) fn check(&self, arguments: &Arguments) -> Result<What, Problem> {
         let config = arguments.config()?;
-        let names = self.what.names(&config)?;
+        let what = self.what(&config);
+        let names = what.selection().names(&config)?;
         match &self.from {
-            Some(old) if !old.exists() && !self.what.is_chart(&old.to_string_lossy()) => {
+            Some(old) if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) => {
                 return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
             }
-            Some(_) if names.len() > 1 => return Err(Problem::usage("--from needs exactly one path to upgrade to")),
+            Some(_) if names.len() > 1 && !names.iter().all(|name| compose::is_compose_file(name.as_ref())) => {
+                return Err(Problem::usage("--from needs exactly one path to upgrade to"));
+            }
             None if self.events.contains(&Choice::One(Event::Upgrade)) || self.required.contains(&Event::Upgrade) => {
                 return Err(Problem::usage("the event upgrade needs the manifests that run before it: add --from OLD"));
             }
@@ -138,7 +144,7 @@ impl Verify {
         if self.data_size.is_some() && ![Event::DiskFull, Event::RestartAtCapacity].iter().any(|event| self.takes(*event, &config)) {
             return Err(Problem::usage("--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full"));
         }
-        self.reports.iter().try_for_each(ReportFile::check)
+        self.reports.iter().try_for_each(ReportFile::check).map(|()| what)
     }
 
     /// The files that reports go to.
@@ -152,12 +158,13 @@ impl Verify {
         let mut config = arguments.config()?;
         (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
-        let what = self.what();
+        let what = self.what(&config);
+        let selection = what.selection();
         let mut session = Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
-        let cases = Case::of(&session.subjects, repeat, |guarantee, scenario| {
+        let cases = Case::of(&session.subjects.all, repeat, |guarantee, scenario| {
             self.takes_scenario(guarantee, scenario, &config)
-                && self.what.takes(guarantee)
+                && selection.takes(guarantee)
                 && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
         let cases = session.wait_for(Case::for_each_redis(cases));
@@ -167,7 +174,7 @@ impl Verify {
         let cases = [asked, session.wait_for(Case::applicable(others))].concat();
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
-        for subject in &session.subjects {
+        for subject in &session.subjects.all {
             verdict.add_untested(&subject.system.name, subject.releases().map_or(&[], |releases| &releases.untested));
         }
         verdict.remarks.extend(crowded(&verdict));
@@ -175,14 +182,18 @@ impl Verify {
         let mut run = session.run(&what, arguments.config.as_deref(), took, verdict);
         (run.strict, run.required) = (self.strict, self.required.clone());
         run.limited_by.extend(self.selection());
-        if self.from.is_some() && self.takes_defaults() && !cases.iter().flat_map(Case::injected).any(|event| event == Event::Upgrade) {
+        if self.from.is_some()
+            && run.unmeasured.is_none()
+            && self.takes_defaults()
+            && !cases.iter().flat_map(Case::injected).any(|event| event == Event::Upgrade)
+        {
             run.unmeasured = Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
         }
         self.limits.enforce(&mut run, &session, &config, |event| self.allows(event));
         let sizes = [("--data-size", self.data_size), ("--data-budget", self.data_budget)];
         run.chosen_by.extend(sizes.into_iter().filter_map(|(flag, size)| Some([flag.to_owned(), size?.as_u64().to_string()])).flatten());
         let reported = self.report(&run, arguments);
-        if reported.is_ok() {
+        if reported.is_ok() && !session.subjects.all.is_empty() {
             tell(&format!("evidence: {}", nearby(session.folder())));
             if self.keep {
                 keep::hold(&session, &Style::of(&io::stderr(), arguments.color));
@@ -210,7 +221,7 @@ impl Verify {
     /// Whether the event runs. One on request must be named somewhere.
     fn takes(&self, event: Event, config: &Config) -> bool {
         let is_named = !self.events.is_empty()
-            || !self.what.limited_by().is_empty()
+            || !self.what.selection().limited_by().is_empty()
             || self.required.contains(&event)
             || self.limits.requires(config, event);
         self.allows(event) && (is_named || !event.is_on_request())

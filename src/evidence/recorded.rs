@@ -385,6 +385,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    async fn image_volumes(&self, image: &str) -> Option<Vec<std::path::PathBuf>> {
+        self.inner.image_volumes(image).await
+    }
+
     async fn room(&self) -> Result<u64, TargetError> {
         let began = Instant::now();
         let result = self.inner.room().await;

@@ -61,7 +61,7 @@ pub async fn delete_pod(target: &dyn Target, pod: &Value, how: Deletion) -> Resu
 }
 
 /// Waits until the pod is gone that was told to go.
-async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
+pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
     let (key, uid) = (key_of(pod), &pod["metadata"]["uid"]);
     Until::within(grace_period(pod) + PROOF)
         .on(target.changes())

@@ -3,7 +3,7 @@
 use super::{
     ManifestSet, Object, Roles, Workload, files, is_built_in,
     json::{every_text, map},
-    pointer, yaml,
+    pointer, sources, yaml,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, path::Path, sync::Arc};
@@ -30,17 +30,33 @@ pub(super) fn is_of_tools(name: &str) -> bool {
     OF_TOOLS.contains(&name)
 }
 
-pub(crate) fn is_compose(text: &str) -> bool {
-    text.lines().any(|line| line.starts_with("services:"))
+pub(super) fn is_compose(text: &str) -> bool {
+    text.lines().any(|line| line.trim_start_matches('\u{feff}').starts_with("services:"))
         && ["image:", "build:", "extends:", "command:"].iter().any(|key| text.contains(key))
 }
 
 pub(super) fn is_redis_service(name: &str, service: &Value) -> bool {
-    mentions_redis(name) || mentions_redis(&service["image"].to_string()) || service["command"].to_string().contains("-server")
+    mentions_redis(name)
+        || mentions_redis(&service["image"].to_string())
+        || service["command"].to_string().contains("-server")
+        || service["ports"].to_string().contains("6379")
 }
 
 fn has_settings(text: &str) -> bool {
     text.lines().filter_map(|line| line.trim().split_once(' ')).any(|(name, _)| SETTINGS.contains(&name))
+}
+
+/// Whether a text that cannot be parsed looks like a manifest of a Redis. One that only names its address does not.
+pub(super) fn is_about_redis(path: &Path, text: &str) -> bool {
+    let is_manifest = ["kind", "apiVersion"].iter().any(|key| text.contains(&format!("{key}:")) || text.contains(&format!("\"{key}\"")));
+    let names_one = |line: &str| {
+        let line = line.trim_start_matches([' ', '\t', '\u{a0}', '-', '"']);
+        let is_key = ["image", "name", "app", "kind", "metadata", "{", "spec"].iter().any(|key| line.starts_with(key));
+        is_key && mentions_redis(line) && !line.contains("REDIS_") || line.contains("redis-server") && !line.starts_with('#')
+    };
+    let is_named = mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
+    let has_api = text.contains("apiVersion") || text.contains("metadata");
+    is_manifest && has_api && (is_named || has_settings(text) || text.lines().any(names_one))
 }
 
 /// What a file says about Redis. A change that leaves it equal does not concern Redis.
@@ -66,6 +82,9 @@ impl Concern {
         let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         let has_image =
             || lines().any(|line| mentions_redis(line) && ["image", "FROM ", "repository", "chart"].iter().any(|key| line.contains(key)));
+        if file.starts_with(".env") && !["example", "sample", "dist", "template"].contains(&extension) {
+            concern.parts.extend(lines().filter(|line| is_persistence_variable(line)).map(str::to_owned));
+        }
         let documents = files::is_manifest_name(name).then(|| yaml::read(text, &Arc::default()).ok()).flatten();
         let Some((documents, _)) = documents else {
             let is_template = files::is_manifest_name(name) || TEMPLATES.contains(&extension) || file.contains("dockerfile");
@@ -118,8 +137,19 @@ impl Concern {
 /// Whether a file, or one below a folder, says something about a Redis server.
 pub(super) fn has_redis_below(path: &Path) -> bool {
     let files = files::walk(&Path::new(".").join(path)).map_or_else(|_| vec![path.to_owned()], |tree| tree.files);
-    let (top, is_archive) = (path.with_file_name(""), path.extension().is_some_and(|extension| extension == "tgz"));
+    let (top, is_archive) = (files::normal(path).with_file_name(""), path.extension().is_some_and(|extension| extension == "tgz"));
     is_archive || files.iter().any(|file| !Concern::of(&top, files::normal(file).strip_prefix(&top).unwrap_or(file)).is_empty())
+}
+
+fn is_persistence_variable(line: &str) -> bool {
+    let name = line.split('=').next().unwrap_or_default();
+    name.split('_')
+        .any(|word| ["AOF", "APPENDONLY", "APPENDFSYNC"].contains(&word) || mentions_redis(name) && ["SAVE", "RDB"].contains(&word))
+}
+
+/// Whether the files that a path is made from say something about a Redis server.
+pub(super) fn leads_to_redis(path: &Path) -> bool {
+    has_redis_below(path) || sources(&Path::new(".").join(path)).iter().any(|source| has_redis_below(source))
 }
 
 fn is_of_redis(object: &Object) -> bool {
@@ -214,6 +244,8 @@ mod tests {
     #[case::its_comment("r.conf", "appendonly yes\n# X\n", false)]
     #[case::a_template("r.yaml", "image: redis:{{ .tag }\nargs: [X", true)]
     #[case::an_image("Dockerfile", "FROM redis:7\nCMD X\n", true)]
+    #[case::an_env_file(".env.production", "AOF=X\n", true)]
+    #[case::its_other_variables(".env.production", "AOF=yes\nAUTO_SAVE=X\n", false)]
     #[case::an_application("cache.py", "import redis\nimage = X\n", false)]
     #[case::its_settings("application.yml", "spring: {redis: {timeout: X}}", false)]
     #[case::symfony("services.yaml", "services:\n  Redis: {class: X}\n", false)]

@@ -6,6 +6,7 @@ use std::{
     io::{self, Read},
     path::{Path, PathBuf},
     sync::OnceLock,
+    thread,
 };
 
 /// More than any manifest that an API server accepts, by an order of magnitude.
@@ -64,11 +65,11 @@ pub(super) struct Tree {
 
 /// Walks a folder.
 pub(super) fn walk(top: &Path) -> Result<Tree, ManifestError> {
-    walk_into(top, |name| !name.starts_with('.'))
+    walk_into(top, |path, is_folder| !is_folder || !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.')))
 }
 
-/// Walks a folder and those below it whose names `enters` takes.
-pub(super) fn walk_into(top: &Path, enters: fn(&str) -> bool) -> Result<Tree, ManifestError> {
+/// Walks what `takes` takes of a folder. It gets each path, and whether that is a folder.
+pub(super) fn walk_into(top: &Path, takes: impl Fn(&Path, bool) -> bool) -> Result<Tree, ManifestError> {
     let mut tree = Tree::default();
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -78,10 +79,10 @@ pub(super) fn walk_into(top: &Path, enters: fn(&str) -> bool) -> Result<Tree, Ma
             let kind = entry.file_type().map_err(unreadable)?;
             let path = entry.path();
             if kind.is_dir() {
-                if enters(&entry.file_name().to_string_lossy()) {
+                if takes(&path, true) {
                     folders.push(path);
                 }
-            } else if is_manifest_name(&path) {
+            } else if is_manifest_name(&path) && takes(&path, false) {
                 // Only a link can lead elsewhere; the locks of editors are hidden ones that lead nowhere.
                 let is_file = match std::fs::metadata(&path) {
                     Ok(about) => about.is_file(),
@@ -141,6 +142,25 @@ pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
     let up = from.components().skip(shared).map(|_| std::path::Component::ParentDir);
     let way: PathBuf = up.chain(to.components().skip(shared)).collect();
     if way.as_os_str().is_empty() { PathBuf::from(".") } else { way }
+}
+
+/// The result for each item, in their order.
+pub(super) fn on_all_cores<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let share = items.len().div_ceil(thread::available_parallelism().map_or(1, usize::from)).max(1);
+    thread::scope(|scope| {
+        let parts: Vec<_> = items.chunks(share).map(|part| scope.spawn(|| part.iter().map(&work).collect::<Vec<R>>())).collect();
+        parts.into_iter().flat_map(|part| part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
+/// `*` stands for any text.
+pub(crate) fn glob(pattern: &str, text: &str) -> bool {
+    match pattern.split_once('*') {
+        None => pattern == text,
+        Some((start, rest)) => text
+            .strip_prefix(start)
+            .is_some_and(|left| (0..=left.len()).filter(|at| left.is_char_boundary(*at)).any(|at| glob(rest, &left[at..]))),
+    }
 }
 
 #[cfg(test)]

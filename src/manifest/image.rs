@@ -15,7 +15,60 @@ pub struct ImageRef {
     pub digest: Option<String>,
 }
 
+/// The images whose entry point and defaults are known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    Redis,
+    Valkey,
+    /// `redis/redis-stack` and its server.
+    Stack,
+    Bitnami,
+}
+
+/// Servers that speak the protocol of Redis and are configured differently.
+const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
+/// Programs that listen on the port of Redis and hold no data.
+const RELAYS: [&str; 9] = ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
+
 impl ImageRef {
+    /// Whose image it is, straight or from a mirror; `None` for any other vendor.
+    pub(crate) fn family(&self) -> Option<Family> {
+        let is = |name: &str| self.repository == name || self.repository.ends_with(&format!("/{name}"));
+        let is_of_bitnami = self.repository.rsplit('/').nth(1).is_some_and(|owner| owner.starts_with("bitnami"));
+        match self.base() {
+            "redis" if is("library/redis") || self.repository == "redis" && self.has_official_tag() => Some(Family::Redis),
+            "valkey" if is("valkey/valkey") => Some(Family::Valkey),
+            "redis-stack" | "redis-stack-server" if is(&format!("redis/{}", self.base())) => Some(Family::Stack),
+            "redis" | "redis-cluster" | "redis-sentinel" | "valkey" | "valkey-cluster" | "valkey-sentinel" if is_of_bitnami => {
+                Some(Family::Bitnami)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether it is the official image of Redis or of Valkey, which are made alike.
+    pub(crate) fn is_official(&self) -> bool {
+        matches!(self.family(), Some(Family::Redis | Family::Valkey))
+    }
+
+    /// The first number of the tag.
+    pub(crate) fn major(&self) -> Option<u32> {
+        self.tag.as_deref()?.split(['.', '-']).next()?.parse().ok()
+    }
+
+    /// A private registry may have a copy of the official image, or an image of its own that is called `redis`.
+    fn has_official_tag(&self) -> bool {
+        self.tag.as_deref().map_or(self.digest.is_some(), |tag| tag.starts_with("alpine") || matches!(self.major(), Some(3..=20)))
+    }
+
+    pub(super) fn is_other_server(&self) -> bool {
+        OTHER_SERVERS.contains(&self.base())
+    }
+
+    pub(super) fn is_relay(&self) -> bool {
+        RELAYS.iter().any(|name| self.base().contains(name))
+    }
+
     /// Reads a reference; what is odd about it is kept in the repository's name.
     #[must_use]
     pub fn parse(text: &str) -> Self {
@@ -94,6 +147,19 @@ mod tests {
         let image = ImageRef::parse(text);
         assert_eq!((image.registry.as_str(), image.repository.as_str()), (registry, repository));
         assert_eq!((image.tag.as_deref(), image.digest.as_deref()), (tag, digest));
+    }
+
+    #[rstest]
+    #[case("mirror.example/redis:7.2-alpine", Some(Family::Redis))]
+    #[case("registry.example/redis:v1", None)]
+    #[case("registry.example/redis", None)]
+    #[case("quay.io/opstree/redis:7.0", None)]
+    #[case("mirror.example/hub/valkey/valkey:8", Some(Family::Valkey))]
+    #[case("bitnamilegacy/redis:7.4", Some(Family::Bitnami))]
+    #[case("bitnami/redis-exporter:1", None)]
+    #[case("redis/redis-stack-server", Some(Family::Stack))]
+    fn only_a_known_image_has_a_family(#[case] image: &str, #[case] family: Option<Family>) {
+        assert_eq!(ImageRef::parse(image).family(), family);
     }
 
     #[test]

@@ -50,16 +50,23 @@ impl Kustomization {
                 continue;
             }
             let Some(kustomization) = Self::read(&folder)? else { continue };
-            let below: Vec<PathBuf> = ["/resources", "/bases", "/components"]
-                .iter()
-                .flat_map(|field| list(&kustomization.object.json, field).iter().filter_map(Value::as_str))
-                .map(|way| files::normal(&folder.join(way)))
-                .filter(|path| path.is_dir())
-                .collect();
-            folders.extend(below.into_iter().rev());
+            folders.extend(kustomization.bases().into_iter().rev());
             found.push(kustomization);
         }
         Ok(found)
+    }
+
+    fn resources(&self) -> impl Iterator<Item = &str> {
+        ["/resources", "/bases", "/components"].into_iter().flat_map(|field| list(&self.object.json, field)).filter_map(Value::as_str)
+    }
+
+    /// The folders that it builds on.
+    pub(super) fn bases(&self) -> Vec<PathBuf> {
+        self.resources().map(|way| files::normal(&self.folder.join(way))).filter(|path| Path::new(".").join(path).is_dir()).collect()
+    }
+
+    pub(super) fn has_remote_base(&self) -> bool {
+        self.resources().any(|way| way.contains(':') || way.starts_with("github.com"))
     }
 
     /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.

@@ -3,21 +3,20 @@
 use super::{
     ChartOptions, Index, ManifestError, ManifestSet, Place, Releases, Roles, Untested, compose,
     concern::has_redis_below,
-    files::{self, Tree},
-    helm,
+    files, helm,
     kustomization::Kustomization,
     kustomize,
     origin::{Naming, Origins},
+    plan::{Plan, may_lead_to_redis, plan, plan_of_declared},
     program::Output,
-    release::{Declared, Installs, Release, chart_of_values, declared, helmfiles_in, is_helmfile, of_kustomization},
+    release::{Declared, Folder, Installs, Release, chart_of_values, declared, helmfiles_in, is_helmfile, of_kustomization},
     untested,
 };
-use futures::future::BoxFuture;
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
-    thread,
 };
 
 impl ManifestSet {
@@ -56,47 +55,83 @@ impl ManifestSet {
 
     /// The same without [`untested::unknown_servers`], for a caller that reads the roles anyway.
     pub(crate) async fn load_without_roles(path: &Path) -> Result<(Self, Releases), ManifestError> {
-        let mut loader = Loader::default();
-        let mut set = loader.read(path).await?;
-        loader.releases.untested.extend(untested::of_operators(&set));
-        set.settle();
-        if !set.objects.is_empty() || !loader.releases.declared.is_empty() {
-            return Ok((set, loader.releases));
-        } else if let Some(error) = loader.refused {
-            return Err(error);
+        let given = path.to_owned();
+        if compose::is_compose_file(path) {
+            return blocking(path, move || Self::of_compose(&compose::files_of(&given), String::new())).await;
         }
-        let why: Vec<String> = set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
-        let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
-        let set = compose::load(path).await?.ok_or(ManifestError::Empty { path: path.to_owned(), why })?;
-        Ok((set, Releases::default()))
+        let mut loader = Loader::default();
+        let set = match Release::named(path) {
+            Some(release) => {
+                loader.releases.install(&release).await.map_err(|words| ManifestError::Release { place: release.place(), words })?
+            }
+            None => loader.read(path, blocking(path, move || plan(&given)).await?, None).await?,
+        };
+        loader.finish(path, set)
+    }
+
+    /// Loads a part of a path.
+    pub(super) async fn load_plan(path: &Path, plan: Plan) -> Result<(Self, Releases), ManifestError> {
+        let mut loader = Loader::default();
+        let set = loader.read(path, plan, None).await?;
+        loader.finish(path, set)
+    }
+
+    /// Loads Compose files as `-f A -f B` does. `why` says what was skipped, if they have no services.
+    pub(super) fn of_compose(files: &[PathBuf], why: String) -> Result<(Self, Releases), ManifestError> {
+        let empty = || ManifestError::Empty { path: files.last().cloned().unwrap_or_default(), why };
+        let (set, untested) =
+            compose::load(&files.iter().map(|file| files::normal(file)).collect::<Vec<_>>(), &BTreeMap::new())?.ok_or_else(empty)?;
+        let mut releases = Releases::default();
+        releases.untested = untested;
+        Ok((set, releases))
     }
 }
+
+/// Declared folders that are read at the same time.
+const AT_ONCE: usize = 4;
 
 #[derive(Default)]
 struct Loader {
     releases: Releases,
     /// Why the first chart that was left out cannot be rendered.
     refused: Option<ManifestError>,
-    /// The paths that were read; an Application may name its own folder.
-    seen: BTreeSet<PathBuf>,
+    /// The paths that led here; a release may name its own folder.
+    above: BTreeSet<PathBuf>,
+    /// `--release` has selected the release whose folder this is, and so all releases in it.
+    is_selected: bool,
 }
 
 impl Loader {
-    /// The objects of a path, before they get their default namespace.
-    async fn read(&mut self, path: &Path) -> Result<ManifestSet, ManifestError> {
-        self.seen.insert(files::normal(path));
-        if let Some(release) = Release::named(path) {
-            return self.releases.install(&release).await.map_err(|words| ManifestError::Release { place: release.place(), words });
+    fn finish(mut self, path: &Path, mut set: ManifestSet) -> Result<(ManifestSet, Releases), ManifestError> {
+        self.releases.untested.extend(untested::of_operators(&set));
+        set.settle();
+        if !set.objects.is_empty() || !self.releases.declared.is_empty() {
+            return Ok((set, self.releases));
+        } else if let Some(error) = self.refused {
+            return Err(error);
         }
-        let given = path.to_owned();
-        let Plan { kustomization, charts, files: plain } = blocking(path, move || plan(&given)).await?;
+        let why: Vec<String> = set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
+        let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
+        match compose::files_of(path) {
+            files if files.is_empty() => Err(ManifestError::Empty { path: path.to_owned(), why }),
+            files => ManifestSet::of_compose(&files, why),
+        }
+    }
+
+    /// The objects of a plan, before they get their default namespace. `folder` is the declaration that leads here.
+    async fn read(&mut self, path: &Path, plan: Plan, folder: Option<&Folder>) -> Result<ManifestSet, ManifestError> {
+        let Plan { kustomizations, charts, files: plain, parsed } = plan;
+        let all = kustomizations.iter().chain(&charts).chain(&plain).filter(|_| folder.is_some());
+        self.releases.followed.extend(all.map(|path| files::normal(path)));
+        self.above.insert(files::normal(path));
         let (given, helmfiles) = (path.to_owned(), helmfiles_in(path, &plain));
-        let mut set = match kustomization {
-            Some(folder) => self.kustomize(path, folder).await?,
-            None => ManifestSet::default(),
-        };
-        let (plain, count) = (blocking(path, move || read_files(&given, &plain)).await?, set.objects.len());
+        let mut set = ManifestSet::default();
+        for kustomization in kustomizations {
+            set.append(self.kustomize(path, kustomization).await?);
+        }
+        let (plain, count) = (blocking(path, move || read_files(&given, &plain, parsed)).await?, set.objects.len());
         set.append(plain);
+        folder.iter().for_each(|folder| folder.adopt(&mut set.objects));
         let declared = declared(&set.objects, &helmfiles);
         let mut installed = self.install(&declared, &mut set).await;
         for chart in charts.iter().filter(|chart| !declared.iter().any(|declared| declared.paths().contains(&files::normal(chart)))) {
@@ -108,33 +143,51 @@ impl Loader {
         Ok(set)
     }
 
-    fn read_nested<'l>(&'l mut self, path: &'l Path) -> BoxFuture<'l, Result<ManifestSet, ManifestError>> {
-        Box::pin(self.read(path))
+    /// Reads the folder of a declared release with a loader of its own.
+    fn follow<'f>(&self, folder: &'f Folder) -> BoxFuture<'f, Result<(ManifestSet, Releases), ManifestError>> {
+        let mut loader = Self { above: self.above.clone(), is_selected: true, ..Self::default() };
+        Box::pin(async move {
+            let path = Path::new(".").join(&folder.path);
+            let set = loader.read(&path, plan_of_declared(&path, folder)?, Some(folder)).await?;
+            Ok((set, loader.releases))
+        })
     }
 
     /// The objects of the declared releases. What they read in the tree leaves `set`.
     async fn install(&mut self, declared: &[Declared], set: &mut ManifestSet) -> ManifestSet {
         let entries = declared.iter().map(|declared| (declared.name.clone(), declared.subject(), declared.fingerprint(&set.objects)));
         self.releases.declared.extend(entries);
-        let selected: Vec<&Declared> = declared.iter().filter(|declared| declared.is_selected()).collect();
+        let selected: Vec<&Declared> = declared.iter().filter(|declared| self.is_selected || declared.is_selected()).collect();
         let mut installed = self.releases.install_declared(&selected, &set.objects).await;
         let of_charts = declared.iter().filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))));
         let own_files: BTreeSet<&Path> = declared.iter().map(|declared| declared.place.file.as_path()).collect();
         let mut used: BTreeSet<PathBuf> = of_charts.flat_map(Declared::paths).collect();
         self.releases.used.extend(used.iter().cloned());
         used.retain(|path| path.is_dir());
+        let mut nested = Vec::new();
         for declared in selected {
-            let Ok(installs @ Installs::Manifests(path, _)) = &declared.installs else { continue };
-            if self.seen.contains(path) || declared.place.file.starts_with(path) {
-                continue;
+            if let Ok(Installs::Manifests(folder)) = &declared.installs
+                && !self.above.contains(&folder.path)
+                && !declared.place.file.starts_with(&folder.path)
+                && may_lead_to_redis(&folder.path)
+            {
+                nested.push((declared, folder));
             }
-            match self.read_nested(path).await {
-                Ok(mut manifests) => {
-                    installs.adopt(&mut manifests.objects);
+        }
+        let reading: Vec<_> = nested.iter().map(|(_, folder)| self.follow(folder)).collect();
+        let results: Vec<_> = stream::iter(reading).buffered(AT_ONCE).collect().await;
+        for ((declared, folder), result) in nested.into_iter().zip(results) {
+            let result = result.map_err(|error| error.to_string());
+            match result.and_then(|(manifests, releases)| Ok((Releases::without_clash(manifests, &installed)?, releases))) {
+                Ok((manifests, releases)) => {
                     installed.append(manifests);
-                    used.insert(path.clone());
+                    self.releases.append(releases);
+                    used.insert(folder.path.clone());
                 }
-                Err(error) => self.releases.leave_out(declared, &set.objects, &error.to_string(), &mut installed),
+                Err(reason) => {
+                    self.releases.unread.push((folder.path.clone(), declared.subject()));
+                    self.releases.leave_out(declared, &set.objects, &reason, &mut installed);
+                }
             }
         }
         let is_used = |file: &Path| !own_files.contains(file) && file.ancestors().any(|above| used.contains(above));
@@ -200,15 +253,19 @@ impl Loader {
     }
 }
 
-fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestError> {
+fn read_files(given: &Path, plain: &[PathBuf], mut parsed: BTreeMap<PathBuf, ManifestSet>) -> Result<ManifestSet, ManifestError> {
     let (mut set, mut skipped) = (ManifestSet::default(), Vec::new());
     let plain: Vec<&PathBuf> = plain.iter().filter(|file| !is_helmfile(file)).collect();
     let read = |file: &&PathBuf| {
         let mut set = ManifestSet::default();
-        set.read_in(&files::read_text(file)?, &files::normal(file)).map(|()| set)
+        if !parsed.contains_key(*file) {
+            set.read_in(&files::read_text(file)?, &files::normal(file))?;
+        }
+        Ok(set)
     };
-    for (&file, read) in plain.iter().zip(on_all_cores(&plain, read)?) {
-        if !read.objects.is_empty() && file != given && file.parent() != Some(given) {
+    for (&file, read) in plain.iter().zip(files::on_all_cores(&plain, read)) {
+        let read = parsed.remove(file).map_or(read, Ok::<_, ManifestError>)?;
+        if !read.objects.is_empty() && given.is_dir() && file.parent().map(files::normal) != Some(files::normal(given)) {
             skipped.push(file);
         }
         set.append(read);
@@ -216,22 +273,12 @@ fn read_files(given: &Path, plain: &[PathBuf]) -> Result<ManifestSet, ManifestEr
     if let [first, more @ ..] = skipped.as_slice() {
         let first = first.strip_prefix(given).unwrap_or(first).display();
         let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-        set.remark(Place::of_file(files::normal(given)), format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"));
+        set.remark(
+            Place::of_file(Some(files::normal(given)).filter(|path| path != Path::new("")).unwrap_or_else(|| given.to_owned())),
+            format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"),
+        );
     }
     Ok(set)
-}
-
-/// The result for each item in their order, or the first error.
-fn on_all_cores<T: Sync, R: Send, E: Send>(items: &[T], work: impl Fn(&T) -> Result<R, E> + Sync) -> Result<Vec<R>, E> {
-    let share = items.len().div_ceil(thread::available_parallelism().map_or(1, usize::from)).max(1);
-    thread::scope(|scope| {
-        let parts: Vec<_> = items.chunks(share).map(|part| scope.spawn(|| part.iter().map(&work).collect::<Result<Vec<R>, E>>())).collect();
-        let mut all = Vec::new();
-        for part in parts {
-            all.extend(part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-        }
-        Ok(all)
-    })
 }
 
 /// Runs what blocks on a thread for that.
@@ -246,75 +293,6 @@ pub(super) async fn blocking<T: Send + 'static>(
             Err(error) => Err(ManifestError::Unreadable { path: path.to_owned(), cause: std::io::Error::other(error) }),
         },
     }
-}
-
-/// What is to be read for a path.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Plan {
-    /// The folder that kustomize renders, as the user would name it.
-    pub(super) kustomization: Option<PathBuf>,
-    /// The charts that helm renders.
-    pub(super) charts: Vec<PathBuf>,
-    /// Files to be read as they are.
-    pub(super) files: Vec<PathBuf>,
-}
-
-pub(super) fn plan(path: &Path) -> Result<Plan, ManifestError> {
-    let only = |file: &Path| Plan { files: vec![file.to_owned()], ..Plan::default() };
-    let kustomization = |folder: &Path| Plan { kustomization: Some(folder.to_owned()), ..Plan::default() };
-    let about = match std::fs::metadata(path) {
-        Ok(about) => about,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Err(ManifestError::Missing { path: path.to_owned() }),
-        Err(cause) => return Err(ManifestError::Unreadable { path: path.to_owned(), cause }),
-    };
-    if !about.is_dir() {
-        if files::is_kustomization_file(path) {
-            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            return Ok(kustomization(folder));
-        }
-        return Ok(only(path));
-    }
-    if files::kustomization_in(path).is_some() {
-        return Ok(kustomization(path));
-    }
-    let tree = files::walk(path)?;
-    let owned = |file: &Path| tree.kustomizations.iter().any(|folder| file.starts_with(folder));
-    let charts = rendered_charts(&tree)?;
-    let (roots, referred) = kustomizations(&tree)?;
-    if roots.len() > 1 {
-        return Err(ManifestError::Several { path: path.to_owned(), candidates: roots });
-    }
-    let is_plain =
-        |file: &Path| !owned(file) && !charts.iter().any(|chart| file.starts_with(chart)) && !referred.contains(&files::normal(file));
-    let files = tree.files.iter().filter(|file| is_plain(file)).cloned().collect();
-    Ok(Plan { kustomization: roots.into_iter().next(), charts, files })
-}
-
-/// The charts that are rendered by themselves: not by a kustomization, and not as a part of another chart.
-pub(super) fn rendered_charts(tree: &Tree) -> Result<Vec<PathBuf>, ManifestError> {
-    let mut charts: Vec<PathBuf> = Vec::new();
-    for chart in tree.charts.iter().filter(|chart| !tree.kustomizations.iter().any(|folder| chart.starts_with(folder))) {
-        // A chart within another one is a part of it, and sorted behind it.
-        if !charts.last().is_some_and(|above| chart.starts_with(above)) && helm::first_template(chart)?.is_some() {
-            charts.push(chart.clone());
-        }
-    }
-    Ok(charts)
-}
-
-/// The kustomizations that no other one in the tree refers to, and everything that any of them refers to.
-pub(super) fn kustomizations(tree: &Tree) -> Result<(Vec<PathBuf>, BTreeSet<PathBuf>), ManifestError> {
-    let mut referred = BTreeSet::new();
-    let mut components = BTreeSet::new();
-    for folder in &tree.kustomizations {
-        let Some(kustomization) = Kustomization::read(folder)? else { continue };
-        if kustomization.object.kind() == "Component" {
-            components.insert(folder.clone());
-        }
-        referred.extend(kustomization.references());
-    }
-    let is_root = |folder: &&PathBuf| !referred.contains(&files::normal(folder)) && !components.contains(*folder);
-    Ok((tree.kustomizations.iter().filter(is_root).cloned().collect(), referred))
 }
 
 fn from_rendered(

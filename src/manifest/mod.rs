@@ -9,10 +9,10 @@ mod encoding;
 mod error;
 mod expand;
 mod files;
-mod find;
 mod helm;
 mod image;
 mod index;
+pub(crate) mod inventory;
 #[doc(hidden)]
 pub mod json;
 #[doc(hidden)]
@@ -23,6 +23,7 @@ mod load;
 mod object;
 mod objects;
 mod origin;
+mod plan;
 #[doc(hidden)]
 pub mod pointer;
 mod program;
@@ -54,8 +55,8 @@ pub use self::{
     difference::Difference,
     expand::expand,
     files::standard_input,
-    find::{Found, find},
     image::ImageRef,
+    inventory::{Found, find},
     kustomization::home,
     kustomize::{kubectl, renderer},
     objects::is_built_in,
@@ -68,10 +69,11 @@ pub use self::{
     workload::{Container, Workload},
     yaml::embedded,
 };
-pub(crate) use concern::{Concern, is_compose, values_differences};
+pub(crate) use concern::{Concern, values_differences};
 pub(crate) use edit::Edit;
 pub use error::ManifestError;
-pub(crate) use files::{kustomization_in, normal, relative};
+pub(crate) use files::{glob, kustomization_in, normal, relative};
+pub(crate) use image::Family;
 pub(crate) use index::Index;
 pub(crate) use kustomization::neighbourhood;
 pub(crate) use release::{ChartOptions, Releases, addressed, is_chart_reference};
@@ -85,7 +87,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-pub(crate) use untested::{Untested, unknown_servers};
+pub(crate) use untested::{Untested, partly_unknown, unknowable};
 
 /// The path by which a set is read from standard input.
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 use super::{
     ManifestError, ManifestSet, Object, ObjectKey,
     json::{controller, text},
-    kinds, pointer,
+    kinds, pointer, schema,
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +56,10 @@ impl ManifestSet {
                 self.take_in(Object { json, places, place: document.place_of(&above) })?;
             }
             return Ok(());
+        }
+        if let Some(meant) = schema::meant_kind(version, kind) {
+            let words = format!("{version} has no kind {kind}: write {meant}");
+            return Err(ManifestError::NotAnObject { place: document.place_of("/kind"), words });
         }
         let is_chart = document.place.file.file_name().is_some_and(|name| name == "Chart.yaml");
         let refused = |words: String| Err(ManifestError::NotAnObject { place: document.place.clone(), words });

@@ -3,7 +3,7 @@
 use super::{Object, Place, files, json::list, kustomization::Kustomization, yaml};
 use crate::redact::Redactor;
 use serde_json::{Deserializer, Value};
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 /// More than anybody reads of an error.
 const MOST: usize = 64 << 10;
@@ -28,7 +28,7 @@ impl Quoted {
             for path in kustomization.references().into_iter().filter(|path| path.is_file()) {
                 let Ok(text) = files::read_text(&path) else { continue };
                 // What is no YAML may hold secrets all the same.
-                let _clean = quoted.redactor.quoted(&text);
+                quoted.redactor.without_secret_maps(&text);
                 let is_resource = resources.contains(&path);
                 for object in yaml::documents(&text, &Arc::new(path)) {
                     quoted.redactor.object(&object.json);
@@ -41,12 +41,7 @@ impl Quoted {
         quoted
     }
 
-    /// Knows the passwords and tokens among the values of a Helm chart or a Compose file.
-    pub(super) fn by_values<'p>(values: impl Iterator<Item = &'p Path>) -> Self {
-        let documents: Vec<Value> = values.filter_map(|file| yaml::embedded(&files::read_text(file).ok()?)).collect();
-        Self::by_documents(documents.iter())
-    }
-
+    /// Knows the passwords and tokens among the values of a Helm chart.
     pub(super) fn by_documents<'v>(documents: impl Iterator<Item = &'v Value>) -> Self {
         let quoted = Self::default();
         for values in documents {
@@ -100,13 +95,12 @@ impl Quoted {
     pub(super) fn told(&self, words: &str) -> String {
         let cut = words.char_indices().map(|(at, _)| at).find(|at| *at >= MOST).unwrap_or(words.len());
         let mut told = self.redactor.quoted(&self.named(&words[..cut]));
-        for (index, (kind, name, place)) in self.defined.iter().enumerate() {
-            let same = |(other, again, _): &&(String, String, Place)| (other, again) == (kind, name);
-            let is_first = !self.defined[..index].iter().any(|other| same(&other));
-            if let Some((_, _, again)) = self.defined[index + 1..].iter().find(same)
-                && is_first
+        let mut places: BTreeMap<(&str, &str), Vec<&Place>> = BTreeMap::new();
+        self.defined.iter().for_each(|(kind, name, place)| places.entry((kind, name)).or_default().push(place));
+        for ((kind, name), places) in places {
+            if let [place, again, ..] = places[..]
                 && !name.is_empty()
-                && [kind, name].iter().all(|word| told.contains(word.as_str()))
+                && [kind, name].iter().all(|word| told.contains(word))
             {
                 told.push_str(&format!("; {kind} {name} is defined at {place} and at {again}: remove one of them"));
             }
@@ -142,13 +136,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_among_helm_s_values_are_not_told() -> std::io::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let values = folder.path().join("values.yaml");
-        std::fs::write(&values, "auth: {redisPassword: hunter2-and-more, user: app, existingSecret: shop-auth}\n")?;
-        let told = Quoted::by_values(std::iter::once(values.as_path()))
-            .told("execution error: hunter2-and-more is too short for app of shop-auth");
+    fn passwords_among_helm_s_values_are_not_told() {
+        let values = serde_json::json!({"auth": {"redisPassword": "hunter2-and-more", "user": "app", "existingSecret": "shop-auth"}});
+        let told = Quoted::by_documents([&values].into_iter()).told("execution error: hunter2-and-more is too short for app of shop-auth");
         assert!(!told.contains("hunter2") && told.contains("too short for app of shop-auth"), "{told}");
-        Ok(())
     }
 }

@@ -4,7 +4,8 @@ mod namespace;
 mod system;
 
 use super::{
-    Index, ManifestSet, Object, ObjectKey, Roles, Workload, index::POD_NAME, is_built_in, json::text, selector, stand_in::nearly::is_nearly,
+    Index, ManifestSet, Object, ObjectKey, Roles, Workload, index::POD_NAME, is_built_in, json::text, roles::ContainerId, selector,
+    stand_in::nearly::is_nearly,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -106,7 +107,9 @@ impl<'s> Needed<'s> {
         let proxies = roles.proxies(set);
         let servers = roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
         let others = roles.exporters.iter().map(|exporter| &exporter.id).chain(roles.clients.iter().map(|client| &client.id));
-        for id in servers.chain(others) {
+        // Docker Compose starts a service by its name. Of the others only one with Redis' own tools may set it up.
+        let is_started = |id: &&ContainerId| id.image.family().is_some() || !set.get(&id.workload).is_some_and(Object::is_of_compose);
+        for id in servers.chain(others.filter(is_started)) {
             needed.workload(&id.workload);
         }
         for job in set.all.workloads().filter(|job| sets_redis_up(job) && namespaces.contains(job.object.namespace())) {

@@ -247,6 +247,14 @@ pub(super) fn decode_object(api_version: &str, kind: &str, value: &Value) -> Opt
     KINDS.iter().find(|(version, name, _)| (*version, *name) == (api_version, kind)).map(|(_, _, decode)| decode(value))
 }
 
+/// The kind of this version that differs from `kind` only in case.
+pub(super) fn meant_kind(api_version: &str, kind: &str) -> Option<&'static str> {
+    KINDS
+        .iter()
+        .find(|(version, name, _)| *version == api_version && *name != kind && name.eq_ignore_ascii_case(kind))
+        .map(|(_, name, _)| *name)
+}
+
 /// Whether the API server has a kind that is not decoded, but in another version: `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
 pub(super) fn is_served_elsewhere(api_version: &str, kind: &str) -> bool {
     const RETIRED: &[&str] =

@@ -1,12 +1,9 @@
 //! Finds the files that a manifest set is made from, without rendering it.
 
 use super::{
-    compose,
-    concern::{is_compose, is_redis_service},
-    files,
-    json::{every_text, map},
+    compose, files,
     kustomization::Kustomization,
-    load::plan,
+    plan::{Plan, plan},
     release::{Declared, Release, chart_of_values, declared, helmfiles_in, may_declare, of_kustomization},
     yaml,
 };
@@ -21,11 +18,19 @@ pub(crate) fn sources(path: &Path) -> BTreeSet<PathBuf> {
     if let Some(chart) = chart_of_values(path) {
         return chart_with_dependencies(chart).chain([files::normal(path)]).collect();
     }
-    let plan = plan(path).unwrap_or_default();
+    let mut all = sources_of_plan(path, plan(path).unwrap_or_default());
+    let project: Vec<PathBuf> = compose::files_of(path).into_iter().chain(compose::override_of(path)).collect();
+    if project.first().is_some_and(|file| compose::is_compose_file(file)) {
+        all.extend(compose::sources(&project).iter().map(|path| files::normal(path)));
+    }
+    all
+}
+
+pub(super) fn sources_of_plan(path: &Path, plan: Plan) -> BTreeSet<PathBuf> {
     let helmfiles = helmfiles_in(path, &plan.files);
     let mut all: BTreeSet<PathBuf> = plan.files.into_iter().chain(helmfiles.iter().cloned()).collect();
     let mut releases = Vec::new();
-    for kustomization in plan.kustomization.and_then(|folder| Kustomization::read_all(&folder).ok()).unwrap_or_default() {
+    for kustomization in plan.kustomizations.iter().flat_map(|folder| Kustomization::read_all(folder).unwrap_or_default()) {
         all.insert(kustomization.object.place.file.to_path_buf());
         all.extend(kustomization.references().into_iter().filter(|path| path.is_file()));
         releases.extend(of_kustomization(&kustomization));
@@ -35,25 +40,6 @@ pub(crate) fn sources(path: &Path) -> BTreeSet<PathBuf> {
     releases.extend(declared(&objects, &helmfiles));
     all.extend(releases.iter().flat_map(Declared::sources));
     all.extend(plan.charts.iter().flat_map(|chart| chart_with_dependencies(chart)));
-    all.extend(compose::override_of(path));
-    for file in compose::files_of(path).into_iter().chain(compose::override_of(path)) {
-        let Some(model) = files::read_text(&file).ok().filter(|text| is_compose(text)).and_then(|text| yaml::embedded(&text)) else {
-            continue;
-        };
-        let mut texts = vec![".env"];
-        let services =
-            map(&model, "/services").iter().filter(|(name, service)| is_redis_service(name, service) || !service["extends"].is_null());
-        let parts = services.flat_map(|(_, service)| ["volumes", "extends"].map(|field| &service[field]));
-        let parts = parts.chain(map(&model, "/services").values().map(|service| &service["env_file"]));
-        parts.chain(["configs", "secrets", "include"].map(|field| &model[field])).for_each(|part| every_text(part, &mut texts));
-        for named in texts.iter().filter_map(|text| text.split(':').next()).filter(|text| !text.starts_with('/') && !text.is_empty()) {
-            let named = file.with_file_name(named);
-            all.extend(
-                fs::read_dir(&named).into_iter().flatten().flatten().map(|entry| entry.path()).chain([named]).filter(|path| path.is_file()),
-            );
-        }
-        all.insert(file);
-    }
     all.iter().map(|path| files::normal(path)).collect()
 }
 

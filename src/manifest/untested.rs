@@ -1,13 +1,11 @@
 //! Finds what is a Redis, or may be one, and cannot run here, so that no report passes over it.
 
-use super::{Index, ManifestSet, Object, Place, Roles, Workload, is_built_in, json};
+use super::{
+    ImageRef, Index, ManifestSet, Object, Place, Roles, Workload, is_built_in, json, pointer,
+    roles::{Redis, Unknown},
+};
 use sha2::{Digest as _, Sha256};
 use std::collections::HashSet;
-
-/// Servers that speak the protocol of Redis and are configured differently.
-const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
-/// Programs that listen on the port of Redis and hold no data.
-const RELAYS: [&str; 9] = ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Untested {
@@ -22,8 +20,9 @@ pub(crate) struct Untested {
 
 impl Untested {
     fn of(object: &Object, place: Place, reason: String) -> Self {
-        let fingerprint = format!("{:x}", Sha256::digest(object.json["spec"].to_string()));
-        Self { subject: format!("{} {}", object.kind(), object.name()), place, reason, fingerprint }
+        let fingerprint = format!("{:x}", Sha256::digest(object.json.get("spec").unwrap_or(&object.json).to_string()));
+        let kind = if object.is_of_compose() { "service" } else { object.kind() };
+        Self { subject: format!("{kind} {}", object.name()), place, reason, fingerprint }
     }
 }
 
@@ -41,7 +40,19 @@ pub(super) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
         let reason = format!("it is made by an operator, which does not run here; give the objects that the operator makes: {export}");
         Untested::of(object, object.place.clone(), reason)
     });
-    resources.collect()
+    resources.chain(set.objects.iter().filter_map(of_another_controller)).collect()
+}
+
+/// A Redis in a workload of Argo Rollouts, OpenShift or OpenKruise.
+fn of_another_controller(object: &Object) -> Option<Untested> {
+    let is_foreign = ["Rollout", "DeploymentConfig", "Template", "CloneSet"].contains(&object.kind()) && !is_built_in(object.api_version());
+    let is_redis =
+        |at: &&String| at.ends_with("/image") && object.str_at(at).is_some_and(|image| ImageRef::parse(image).family().is_some());
+    let is_server =
+        |at: &&String| object.at(&at.replace("/image", "/command")).is_none_or(|command| command.to_string().contains("-server"));
+    let image = object.places.keys().filter(|_| is_foreign).filter(is_redis).find(is_server)?;
+    let reason = format!("a {} does not run here; test a copy as a Deployment or StatefulSet", object.kind());
+    Some(Untested::of(object, object.place_of(image), reason))
 }
 
 fn is_of_an_operator(object: &Object) -> bool {
@@ -51,15 +62,12 @@ fn is_of_an_operator(object: &Object) -> bool {
 }
 
 /// The containers that may be a Redis, and whose image is unknown.
-pub(crate) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
-    let containers = index
-        .all
-        .workloads()
-        .filter(|workload| workload.lasts() && !workload.object.is_of_compose())
-        .flat_map(|workload| workload.containers());
+pub(super) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
+    let containers = index.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
     let suspects = containers.filter(|container| {
-        let is_named = |names: &[&str]| names.iter().any(|name| container.image().base().contains(name));
-        !container.init && !is_named(&RELAYS) && (container.ports().contains(&6379) || OTHER_SERVERS.contains(&container.image().base()))
+        let image = container.image();
+        let is_named = image.family().is_none() && container.json["command"].is_null() && is_name_of_a_server(container.name());
+        !container.init && !image.is_relay() && (container.ports().contains(&6379) || image.is_other_server() || is_named)
     });
     let proxies = roles.proxies(index);
     // An application that only declares the port of its Redis is a client.
@@ -71,4 +79,53 @@ pub(crate) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested>
         Untested::of(object, object.place_of(&format!("{}/image", container.pointer)), reason)
     });
     untested.collect()
+}
+
+/// The servers of which the manifests alone say nothing that can be relied on.
+pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
+    let with_obstacle = roles.servers().filter_map(|server| {
+        let object = index.get(&server.id.workload)?;
+        object.obstacle().map(|(place, reason)| Untested::of(object, place, reason))
+    });
+    let hidden = roles.redis.iter().filter(|redis| redis.is_wholly_unknown()).filter_map(|redis| {
+        let (_, Unknown { why, place }) = redis.unknown_settings().into_iter().next()?;
+        let reason = format!("its settings are unknown, because {why}; `verify` reads them from the running server");
+        Some(Untested::of(index.get(&redis.server.id.workload)?, place, reason))
+    });
+    let mut all: Vec<Untested> = with_obstacle.chain(hidden).collect();
+    all.sort_by(|one, other| one.subject.cmp(&other.subject));
+    all.dedup_by(|later, earlier| later.subject == earlier.subject);
+    all
+}
+
+/// A sentence for each Redis with settings of which no rule can say anything.
+pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
+    let sentence = |redis: &Redis| {
+        let unknown = redis.unknown_settings();
+        let (names, (_, Unknown { why, place })) = (unknown.iter().map(|(name, _)| *name).collect::<Vec<_>>(), unknown.first()?);
+        Some(format!("{} of {}, because {why} ({place})", names.join(", "), index.get(&redis.server.id.workload)?.subject()))
+    };
+    roles.redis.iter().filter(|redis| !redis.is_wholly_unknown()).filter_map(sentence).collect()
+}
+
+/// `redis` or `valkey-primary-1`, but not `redis-backup`.
+pub(super) fn is_name_of_a_server(name: &str) -> bool {
+    const ROLES: [&str; 13] =
+        ["", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db", "store", "queue", "cluster"];
+    let name = name.to_lowercase();
+    let (servers, others): (Vec<&str>, Vec<&str>) =
+        name.split(|letter: char| !letter.is_ascii_alphabetic()).partition(|word| ["redis", "valkey", "keydb"].contains(word));
+    !servers.is_empty() && others.iter().all(|word| ROLES.contains(word))
+}
+
+impl Object {
+    /// Why no run of this workload would show what it does when it is deployed, and where.
+    pub(crate) fn obstacle(&self) -> Option<(Place, String)> {
+        self.compose_obstacle().or_else(|| {
+            let is_placeholder = |at: &str| self.str_at(at).is_some_and(|text| text.contains("${") || text.contains("{{"));
+            let refusal = self.refusals().into_iter().find(|refusal| is_placeholder(&refusal.pointer))?;
+            let field = pointer::dotted(&self.json, &refusal.pointer);
+            Some((refusal.place, format!("{field} has a placeholder; fill it in as your deployment does, and give the result")))
+        })
+    }
 }

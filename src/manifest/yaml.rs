@@ -36,6 +36,42 @@ pub(super) fn documents(text: &str, file: &Arc<PathBuf>) -> Vec<Object> {
 /// # Errors
 /// The place and the reason where the text is not YAML or goes beyond a limit.
 pub(super) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
+    read_as(Dialect::Kubernetes, text, file)
+}
+
+/// Whose parser is followed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Kubernetes,
+    /// `yes` is a word, and a key wins over `<<` wherever it stands. A value tagged `!reset` or `!override` is put below that key.
+    Compose,
+}
+
+/// The same for a dialect. A no-break space is an error where a space would give other documents.
+pub(super) fn read_as(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
+    const NO_BREAK: char = '\u{a0}';
+    let read = compose(dialect, text, file);
+    if !text.contains(NO_BREAK) {
+        return read;
+    }
+    let content =
+        |(documents, _): &Read| documents.iter().map(|document| document.json.to_string().replace(NO_BREAK, " ")).collect::<Vec<_>>();
+    match compose(dialect, &text.replace(NO_BREAK, " "), file) {
+        Ok(meant) if read.as_ref().ok().map(content) != Some(content(&meant)) => {
+            let lines = || text.lines().zip(1..).filter(|(line, _)| line.contains(NO_BREAK));
+            let is_syntax = |line: &str| line.trim_matches(' ') != line.trim() || line.contains(":\u{a0}") || line.contains("-\u{a0}");
+            let (line, number) = lines().min_by_key(|(line, _)| (line.trim().starts_with('#'), !is_syntax(line))).unwrap_or_default();
+            let mark = Mark { line: number, column: line.chars().take_while(|letter| *letter != NO_BREAK).count() as u64 + 1 };
+            Err(YamlError {
+                place: mark.place(file),
+                words: "this is a no-break space (U+00A0), which YAML takes for a letter: use a space".into(),
+            })
+        }
+        _ => read,
+    }
+}
+
+fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     // Tabs are white space in JSON but may not indent YAML; inside JSON's strings they are not allowed anyway.
     let untabbed = (text.trim_start().starts_with('{') && text.contains('\t')).then(|| text.replace('\t', " "));
@@ -43,7 +79,7 @@ pub(super) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
     let mut composer =
-        Composer { file, text, stack: Vec::new(), anchors: HashMap::new(), remarks: Vec::new(), nodes: 0, merged: 0, root: None };
+        Composer { dialect, file, text, stack: Vec::new(), anchors: HashMap::new(), remarks: Vec::new(), nodes: 0, merged: 0, root: None };
     let mut documents = Vec::new();
     let mut budget = Budget { nodes: 0, bytes: 0 };
     let mut began = Mark::default();
@@ -75,6 +111,8 @@ const UNKNOWN_ANCHOR: &str =
 
 struct Frame {
     mark: Mark,
+    /// The key below which it is put.
+    tag: Option<Rc<str>>,
     anchor: usize,
     open: Open,
 }
@@ -85,6 +123,7 @@ enum Open {
 }
 
 struct Composer<'t> {
+    dialect: Dialect,
     file: &'t Arc<PathBuf>,
     text: &'t str,
     stack: Vec<Frame>,
@@ -144,10 +183,14 @@ impl Composer<'_> {
                     return self.take_key(key);
                 }
                 let value = self.value(&text, style, tag.as_deref(), mark)?;
-                self.add(Node { mark, depth: 0, weight: 1, kind: Kind::Scalar(value) }, anchor)
+                self.add(Node { mark, depth: 0, weight: 1, kind: Kind::Scalar(value) }, anchor, self.merge_tag(tag.as_deref()))
             }
-            Event::SequenceStart(_, anchor, _) => self.open(Frame { mark, anchor, open: Open::List(Vec::new()) }),
-            Event::MappingStart(_, anchor, _) => self.open(Frame { mark, anchor, open: Open::Map(Vec::new(), None) }),
+            Event::SequenceStart(_, anchor, tag) => {
+                self.open(Frame { mark, tag: self.merge_tag(tag.as_deref()), anchor, open: Open::List(Vec::new()) })
+            }
+            Event::MappingStart(_, anchor, tag) => {
+                self.open(Frame { mark, tag: self.merge_tag(tag.as_deref()), anchor, open: Open::Map(Vec::new(), None) })
+            }
             Event::SequenceEnd | Event::MappingEnd => self.close(),
             Event::Alias(id) => {
                 let Some(node) = self.anchors.get(&id).cloned() else {
@@ -196,7 +239,7 @@ impl Composer<'_> {
     }
 
     fn close(&mut self) -> Result<(), YamlError> {
-        let Some(Frame { mark, anchor, open }) = self.stack.pop() else { return Ok(()) };
+        let Some(Frame { mark, tag, anchor, open }) = self.stack.pop() else { return Ok(()) };
         let kind = match open {
             Open::List(items) => Kind::List(items),
             Open::Map(entries, _) => Kind::Map(self.merge(entries)?),
@@ -206,12 +249,20 @@ impl Composer<'_> {
             return Err(self.fails(mark, format!("nested more than {MAX_DEPTH} levels deep, aliases followed")));
         }
         let weight = kind.children().fold(1_usize, |weight, child| weight.saturating_add(child.weight));
-        self.add(Node { mark, depth: below + 1, weight, kind }, anchor)
+        self.add(Node { mark, depth: below + 1, weight, kind }, anchor, tag)
     }
 
-    fn add(&mut self, node: Node, anchor: usize) -> Result<(), YamlError> {
-        let mark = node.mark;
-        let node = Rc::new(node);
+    fn merge_tag(&self, tag: Option<&Tag>) -> Option<Rc<str>> {
+        let name = tag?.suffix_in_namespace("!").filter(|_| self.dialect == Dialect::Compose)?;
+        ["reset", "override"].contains(&&*name).then(|| format!("!{name}").into())
+    }
+
+    fn add(&mut self, node: Node, anchor: usize, tag: Option<Rc<str>>) -> Result<(), YamlError> {
+        let Node { mark, depth, weight, .. } = node;
+        let mut node = Rc::new(node);
+        if let Some(text) = tag {
+            node = Rc::new(Node { mark, depth: depth + 1, weight, kind: Kind::Map(vec![(Key { text, mark, merge: false }, node)]) });
+        }
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
         }
@@ -243,7 +294,10 @@ impl Composer<'_> {
     }
 
     /// Resolves `<<` and keys given twice in the order of the text: as kubectl's parser has it, what comes later overwrites what stands before it.
-    fn merge(&mut self, entries: Vec<(Key, Rc<Node>)>) -> Result<Vec<(Key, Rc<Node>)>, YamlError> {
+    fn merge(&mut self, mut entries: Vec<(Key, Rc<Node>)>) -> Result<Vec<(Key, Rc<Node>)>, YamlError> {
+        if self.dialect == Dialect::Compose {
+            entries.sort_by_key(|(key, _)| !key.merge);
+        }
         let mut seen: BTreeMap<&str, Mark> = BTreeMap::new();
         let mut overwrites = false;
         for (key, value) in &entries {
@@ -313,6 +367,7 @@ impl Composer<'_> {
     fn value(&mut self, text: &str, style: ScalarStyle, tag: Option<&Tag>, mark: Mark) -> Result<Value, YamlError> {
         let core = tag.and_then(Tag::core_suffix);
         let resolved = match (core, tag, style) {
+            _ if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) => return Ok(Value::String(text.to_owned())),
             (Some("int" | "float" | "bool" | "null"), ..) | (None, None, ScalarStyle::Plain) => scalar::resolve(text),
             (_, Some(tag), _) if tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary") => {
                 binary(text).map(Value::String)

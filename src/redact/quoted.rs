@@ -16,6 +16,11 @@ impl Redactor {
     /// Another program's text without the maps that hold secrets, and without their values where these stand elsewhere in it.
     #[must_use]
     pub fn quoted(&self, text: &str) -> String {
+        self.text(&self.without_secret_maps(text))
+    }
+
+    /// Learns the secrets of a text, and returns it without the maps that hold them. Only [`Self::quoted`] compiles a pattern of all secrets.
+    pub(crate) fn without_secret_maps(&self, text: &str) -> String {
         self.learn_from_output(text.as_bytes());
         let mut clean = String::new();
         let mut rest = text;
@@ -31,7 +36,7 @@ impl Redactor {
             rest = after;
         }
         clean.push_str(rest);
-        self.text(&clean)
+        clean
     }
 
     /// Learns the value after each key, also where the two are joined by `=`.

@@ -55,6 +55,7 @@ pub(super) fn turned(change: &Change) -> String {
         Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
         Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
         Turn::Accepted => format!("ACCEPTED; {after}"),
+        Turn::Unknown if change.after == Some(Found::Fate(Fate::NeverStarts)) => "not tested: NEVER STARTS".into(),
         Turn::Unknown if before == after && change.after != Some(Found::Fate(Fate::NotTried)) && !change.findings.is_empty() => {
             "not tested".into()
         }
@@ -81,22 +82,22 @@ struct Row {
 }
 
 /// The rows of a Redis or a document; `is_all` if nothing else is to be told of it.
-fn rows(changes: &[&Change], is_all: bool) -> Vec<Row> {
+fn rows(all: &Changes, changes: &[&Change], is_all: bool) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut last: &[String] = &[];
     for change in changes {
         let words = turned(change);
         let is_alike = change.why == last && rows.last().is_some_and(|row| row.words == words && row.findings == change.findings);
         if let Some(row) = rows.last_mut().filter(|_| is_alike) {
-            row.what = format!("{}, {}", row.what, what(change));
+            row.what = format!("{}, {}", row.what, what(all, change));
             continue;
         }
         let why = match change.turn {
             Turn::Gone | Turn::Better => String::new(),
-            _ => change.why.join("; "),
+            _ => all.worded(&change.system, &change.why.join("; ")),
         };
         last = &change.why;
-        rows.push(Row { what: what(change), words, why, turn: change.turn, findings: change.findings.clone() });
+        rows.push(Row { what: what(all, change), words, why, turn: change.turn, findings: change.findings.clone() });
     }
     if let ([row], [first, _, ..], true) = (rows.as_mut_slice(), changes, is_all)
         && matches!(first.after.or(first.before), Some(Found::Fate(_)))
@@ -123,7 +124,7 @@ fn subjects(changes: &Changes) -> Vec<(String, Vec<&Change>)> {
         let name = match change.after.or(change.before) {
             Some(Found::Standing(_)) => change.system.clone(),
             _ if change.subject.is_empty() => format!("Redis in {}", change.system),
-            _ => format!("{} in {}", change.subject, change.system),
+            _ => format!("{} in {}", changes.worded(&change.system, &change.subject), change.system),
         };
         match all.iter_mut().find(|(known, _)| *known == name) {
             Some((_, changes)) => changes.push(change),
@@ -133,10 +134,10 @@ fn subjects(changes: &Changes) -> Vec<(String, Vec<&Change>)> {
     all
 }
 
-fn what(change: &Change) -> String {
+fn what(all: &Changes, change: &Change) -> String {
     match change.after.or(change.before) {
         Some(Found::Standing(_)) => format!("{} {}", change.subject, change.what),
-        _ => change.what.clone(),
+        _ => all.worded(&change.system, &change.what),
     }
 }
 
@@ -147,7 +148,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     for (name, all) in subjects(changes) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&name)));
         let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| change.turn == Turn::Same);
-        let rows = rows(&differs, same.is_empty());
+        let rows = rows(changes, &differs, same.is_empty());
         let width = rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for row in rows {
             let why = match row.why.as_str() {
@@ -161,12 +162,12 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let _ = writeln!(out, "  {:width$}{gap}{}", harmless(&row.what), style.paint(paint(row.turn), words));
         }
         if !same.is_empty() {
-            let what: Vec<String> = same.iter().map(|change| harmless(&self::what(change))).collect();
+            let what: Vec<String> = same.iter().map(|change| harmless(&self::what(changes, change))).collect();
             let what = if what.len() > 8 { format!("{} guarantees", what.len()) } else { what.join(", ") };
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, format!("as good as before: {what}")));
         }
     }
-    out.extend(changes.findings.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)));
+    out.push_str(&diagnostic::all(&changes.findings, style));
     for reason in &changes.undecided {
         let _ = writeln!(out, "\n{} {}", style.paint(Paint::Odd, "not decided:"), harmless(reason));
     }
@@ -208,7 +209,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     }
     for (name, all) in subjects(changes) {
         let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| change.turn == Turn::Same);
-        for (index, row) in rows(&differs, same.is_empty()).into_iter().enumerate() {
+        for (index, row) in rows(changes, &differs, same.is_empty()).into_iter().enumerate() {
             let name = if index == 0 { plain(&name) } else { String::new() };
             let words = plain(&row.words);
             let words = if row.turn == Turn::Worse { format!("**{words}**") } else { words };

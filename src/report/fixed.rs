@@ -31,21 +31,24 @@ pub(crate) const FIXED_FORMATS: &[Format<Fixed>] = &[Format { name: "text", rend
 
 fn text(fixed: &Fixed, style: &Style) -> String {
     let mut out = String::new();
-    for Tried { finding: Reported { finding, .. }, migration, applied } in &fixed.fixes {
+    for Tried { finding: reported, migration, applied } in &fixed.fixes {
+        let finding = &reported.finding;
         let (paint, word) = match (applied, migration.is_empty()) {
             (true, true) => (Paint::Good, "fixed"),
             (true, false) => (Paint::Odd, "fixed, UNSAFE for existing data"),
             (false, _) => (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it"),
         };
-        let _ = writeln!(out, "{}: {} {}\n    {}", style.paint(paint, word), finding.id, inert(&finding.subject), inert(&finding.text));
+        let _ = writeln!(out, "{}: {} {}\n    {}", style.paint(paint, word), finding.id, inert(&reported.subject()), inert(&finding.text));
         out.extend(migration.iter().map(|step| format!("    migration  {}\n", inert(step))));
     }
     out.extend(fixed.diff.lines().map(|line| format!("\n{}", inert(line))).chain((!fixed.diff.is_empty()).then(|| "\n".into())));
     let [before, after] = fixed.results.each_ref().map(|(verdict, _)| (verdict.survivals(), verdict.findings()));
     for redis in after.0.iter().filter(|_| !fixed.diff.is_empty()) {
-        let old = before.0.iter().filter(|old| old.redis == redis.redis || before.0.len() == 1);
+        let old = before.0.iter().filter(|old| (old.system, old.redis) == (redis.system, redis.redis) || before.0.len() == 1);
         let old: Vec<_> = old.flat_map(|old| survival::rows(old, &before.1)).collect();
-        let _ = writeln!(out, "\n{}: before → after", style.paint(Paint::Strong, inert(survival::name(redis))));
+        let system =
+            if after.0.iter().all(|other| other.system == redis.system) { String::new() } else { format!(" in {}", inert(redis.system)) };
+        let _ = writeln!(out, "\n{}{system}: before → after", style.paint(Paint::Strong, inert(&survival::name(redis))));
         for row in survival::rows(redis, &after.1) {
             let was = old.iter().find(|was| was.event == row.event || old.len() == 1).map_or("not tried", |was| &was.words);
             let _ = writeln!(out, "  {:20}  {was} → {}", row.event, style.paint(row.paint, &row.words));
@@ -53,7 +56,7 @@ fn text(fixed: &Fixed, style: &Style) -> String {
     }
     if !fixed.unfixed.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
-        out.extend(fixed.unfixed.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)));
+        out.push_str(&diagnostic::all(&fixed.unfixed, style));
     }
     let files = match (&fixed.written[..], fixed.diff.is_empty()) {
         (_, true) => "No file needs or has a change that is known to help.".into(),

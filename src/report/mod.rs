@@ -14,12 +14,14 @@ mod html;
 mod json;
 mod junit;
 mod kept;
+mod listed;
 mod messages;
 mod mutants;
 mod predicted;
 mod progress;
 mod pulls;
 mod recording;
+mod remarks;
 mod style;
 mod survival;
 mod terminal;
@@ -31,6 +33,7 @@ pub use demo::Narrator;
 pub use event::{Event, Purpose};
 pub(crate) use fixed::{FIXED_FORMATS, Fixed, Tried};
 pub use kept::{Stay, Staying, Way, staying_text};
+pub(crate) use listed::{LIST_FORMATS, Listed, Listing, same_redis};
 pub use mutants::{mutation_json, mutation_text};
 pub(crate) use predicted::{PREDICTED_FORMATS, Predicted};
 pub use progress::{Progress, Screen, show};
@@ -97,6 +100,9 @@ impl Run {
         }
         match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
             (Ending { exit: Exit::Conformant, .. }, Some(reason)) => Ending { exit: Exit::Undecided, reason: reason.clone() },
+            (Ending { exit: Exit::Undecided, .. }, Some(reason)) if self.verdict.scenarios.is_empty() => {
+                Ending { exit: Exit::Undecided, reason: reason.clone() }
+            }
             (ending, _) => ending,
         }
     }

@@ -1,14 +1,18 @@
 //! The reports of `check`.
 
-use super::{Format, Style, diagnostic, findings, html, json, junit, style::plural};
+use super::{Format, Listed, Paint, Style, diagnostic, findings, html, inert, json, junit, remarks, style::plural};
 use crate::verdict::{Ending, Exit, Reported, finding::Severity};
+use std::{collections::BTreeSet, fmt::Write as _};
 
 /// What the rules predict for some manifests.
 #[derive(Debug, Default)]
 pub(crate) struct Predicted {
     pub(crate) findings: Vec<Reported>,
-    /// How many Redis were checked.
-    pub(crate) redis: usize,
+    pub(crate) deployments: Vec<Listed>,
+    /// For each path without a Redis, what was looked at.
+    pub(crate) without_redis: Vec<String>,
+    pub(crate) remarks: Vec<String>,
+    pub(crate) verbose: bool,
     /// Warnings fail too, unless they are accepted.
     pub(crate) strict: bool,
 }
@@ -20,16 +24,33 @@ impl Predicted {
     }
 
     pub(crate) fn exit(&self) -> Ending {
-        let count = |severity| self.findings.iter().filter(|reported| reported.finding.severity == severity).count();
-        let (errors, warnings, untested) = (count(Severity::Error), count(Severity::Warning), count(Severity::Untested));
+        let redis: usize = self.deployments.iter().map(|deployment| deployment.redis.len()).sum();
         let exit = match () {
             () if self.findings.iter().any(|reported| self.fails(reported)) => Exit::Violated,
-            () if untested > 0 || self.redis == 0 => Exit::Undecided,
+            () if redis == 0 || self.findings.iter().any(|reported| reported.finding.severity == Severity::Untested) => Exit::Undecided,
             () => Exit::Conformant,
         };
-        let unread = if untested > 0 { format!(", {untested} not checked") } else { String::new() };
-        let reason = format!("{} Redis: {}, {}{unread}; nothing was run", self.redis, plural(errors, "error"), plural(warnings, "warning"));
-        Ending { exit, reason }
+        if self.deployments.is_empty() {
+            return Ending { exit, reason: format!("0 Redis {}", self.without_redis.join("; ").trim_start_matches("no Redis ")) };
+        }
+        Ending { exit, reason: format!("{redis} Redis: {}; nothing was run", self.counts(None)) }
+    }
+
+    /// The findings of one deployment, or of all.
+    fn counts(&self, system: Option<&str>) -> String {
+        let own = || self.findings.iter().filter(|reported| system.is_none_or(|system| reported.system == system));
+        let count = |severity| own().filter(|reported| reported.finding.severity == severity).count();
+        let untested = Some(count(Severity::Untested)).filter(|count| *count > 0).map(|count| format!(", {count} not checked"));
+        format!(
+            "{}, {}{}",
+            plural(count(Severity::Error), "error"),
+            plural(count(Severity::Warning), "warning"),
+            untested.unwrap_or_default()
+        )
+    }
+
+    fn distinct_remarks(&self) -> Vec<String> {
+        Vec::from_iter(self.remarks.iter().cloned().collect::<BTreeSet<_>>())
     }
 }
 
@@ -44,13 +65,30 @@ pub(crate) const PREDICTED_FORMATS: &[Format<Predicted>] = &[
 ];
 
 fn text(predicted: &Predicted, style: &Style) -> String {
-    let findings: String =
-        predicted.findings.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)).collect();
+    let mut out = String::new();
+    for deployment in &predicted.deployments {
+        let same =
+            Some(deployment.same.join(", ")).filter(|same| !same.is_empty()).map(|same| format!(" · same Redis in {}", inert(&same)));
+        let _ = writeln!(out, "{} · {}{}", deployment.title(style), predicted.counts(Some(&deployment.name)), same.unwrap_or_default());
+        out.extend(deployment.unknown.iter().map(|unknown| format!("  unknown: {}\n", inert(unknown))));
+    }
+    if !predicted.deployments.is_empty() {
+        out.extend(predicted.without_redis.iter().map(|line| format!("{}\n", inert(line))));
+    }
+    out.push_str(&diagnostic::all(&predicted.findings, style));
+    if !predicted.remarks.is_empty() && (predicted.verbose || !predicted.deployments.is_empty()) {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
+        out.extend(remarks::short(&predicted.distinct_remarks(), predicted.verbose).iter().map(|remark| format!("  {}\n", inert(remark))));
+    }
     let Ending { exit, reason } = predicted.exit();
-    format!("{findings}\nchecked (exit {}): {reason}\n", exit.code()).trim_start().to_owned()
+    format!("{out}\nchecked (exit {}): {}\n", exit.code(), inert(&reason)).trim_start().to_owned()
 }
 
 fn as_json(predicted: &Predicted, _: &Style) -> String {
     let (tool, exit) = (json::tool(env!("CARGO_PKG_VERSION")), json::exit(&predicted.exit()));
-    format!("{:#}\n", serde_json::json!({"schema": json::SCHEMA, "tool": tool, "exit": exit, "findings": predicted.findings}))
+    let report = serde_json::json!({
+        "schema": json::SCHEMA, "tool": tool, "exit": exit, "findings": predicted.findings,
+        "deployments": predicted.deployments, "remarks": predicted.distinct_remarks(),
+    });
+    format!("{report:#}\n")
 }

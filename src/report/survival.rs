@@ -5,9 +5,12 @@ use super::{
     diagnostic::{self, references},
     style::{Paint, harmless, plural, seconds, wrapped},
 };
-use crate::verdict::{
-    Guarantee, Reported, Standing,
-    survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
+use crate::{
+    manifest::compose::in_compose_words,
+    verdict::{
+        Guarantee, Reported, Standing,
+        survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
+    },
 };
 use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
@@ -22,8 +25,16 @@ pub(super) fn tells(guarantee: &Guarantee<'_>) -> bool {
 }
 
 /// What the table calls a Redis.
-pub(super) fn name<'s>(redis: &Survivals<'s>) -> &'s str {
-    if redis.redis.is_empty() { "Redis" } else { redis.redis }
+pub(super) fn name(redis: &Survivals<'_>) -> String {
+    in_its_words(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
+}
+
+fn in_its_words(redis: &Survivals<'_>, text: &str) -> String {
+    worded(redis.results.values().any(|result| result.details.of_compose), text)
+}
+
+pub(super) fn worded(of_compose: bool, text: &str) -> String {
+    if of_compose { in_compose_words(text) } else { text.to_owned() }
 }
 
 /// One row of the table.
@@ -44,16 +55,17 @@ pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
     let row = |(event, result): (&Event, &Outcome<'_>)| {
         let is_quoted = |reason: &str| result.findings.iter().any(|&index| findings[index].finding.text.contains(reason));
         let reason = result.reason.filter(|reason| !is_quoted(reason)).map(str::to_owned);
+        let name = in_its_words(redis, &event.words());
         Row {
             event: result
                 .compose
-                .filter(|commands| *commands != event.words())
-                .map_or_else(|| event.words(), |commands| format!("{commands} ({})", event.words())),
+                .filter(|commands| *commands != name)
+                .map_or_else(|| name.clone(), |commands| format!("{commands} ({name})")),
             paint: paint(result.worst, result.standing),
-            words: words(result.worst, result.standing),
+            words: in_its_words(redis, &words(result.worst, result.standing)),
             down: result.down_ms.map(down),
             findings: result.explained_by(findings),
-            details: reason.into_iter().chain(details(result.worst)).collect(),
+            details: reason.into_iter().chain(details(result.worst)).map(|line| in_its_words(redis, &line)).collect(),
         }
     };
     let mut rows: Vec<Row> = redis.results.iter().map(row).collect();
@@ -136,7 +148,9 @@ fn failover(failover: &Failover) -> String {
 /// What one event did, while the run goes on.
 pub(super) fn so_far(survival: &Survival, standing: Standing, style: &Style) -> String {
     let reason = survival.reason.as_ref().map(|reason| format!(": {}", harmless(reason))).unwrap_or_default();
-    format!("{}  {}", survival.event.words(), style.paint(paint(survival, standing), words(survival, standing) + &reason))
+    let [event, words] =
+        [survival.event.words(), words(survival, standing) + &reason].map(|text| worded(survival.details.of_compose, &text));
+    format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
 pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
@@ -150,7 +164,7 @@ pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
 /// How clients connected to this Redis.
 pub(super) fn clients(redis: &Survivals<'_>) -> Option<String> {
     let ways: BTreeSet<&str> = redis.results.values().filter_map(|result| result.details.clients.as_deref()).collect();
-    (!ways.is_empty()).then(|| format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")))
+    (!ways.is_empty()).then(|| in_its_words(redis, &format!("Clients connected through {}.", Vec::from_iter(ways).join(" or "))))
 }
 
 /// Names the events that a default run leaves out.
@@ -159,12 +173,45 @@ pub(super) fn not_run(run: &Run) -> Option<String> {
     (!names.is_empty()).then(|| format!("Not run: {}. Add --event all.", names.join(", ")))
 }
 
-/// The table of each Redis, then the findings; empty where no survival was tried.
-pub(super) fn text(run: &Run, style: &Style) -> String {
-    let mut out = String::new();
-    let (findings, room) = (run.verdict.findings(), style.width.unwrap_or(WIDTH));
-    for redis in run.verdict.survivals() {
-        let _ = writeln!(out, "\n{} in {}", style.paint(Paint::Strong, harmless(name(&redis))), harmless(redis.system));
+/// One line for all that happened to a Redis.
+fn summary(redis: &Survivals<'_>, findings: &[Reported], style: &Style) -> String {
+    let mut groups: Vec<(String, Paint, Vec<String>)> = Vec::new();
+    for (event, result) in &redis.results {
+        let (words, paint) = (outcome(result).1, paint(result.worst, result.standing));
+        match groups.iter_mut().find(|(known, ..)| known == words) {
+            Some((.., events)) => events.push(event.words()),
+            None => groups.push((words.to_owned(), paint, vec![event.words()])),
+        }
+    }
+    let told = |(words, paint, events): &(String, Paint, Vec<String>)| {
+        let is_counted = events.len() > 1 && (*paint == Paint::Good || groups.len() == 1);
+        let events = if is_counted { plural(events.len(), "event") } else { in_its_words(redis, &events.join(", ")) };
+        let words = if words == "kept" {
+            "keeps all writes"
+        } else if words == "lost" {
+            "LOSES writes"
+        } else {
+            words
+        };
+        style.paint(*paint, format!("{words} at {events}"))
+    };
+    let numbers: BTreeSet<usize> = redis.results.values().flat_map(|result| result.explained_by(findings)).collect();
+    let line = format!("{} {}", groups.iter().map(told).collect::<Vec<_>>().join("; "), references(&Vec::from_iter(numbers)));
+    format!("{} {}", harmless(&name(redis)), line.trim_end())
+}
+
+/// The table of each Redis, then the findings; empty where no survival was tried. Several deployments get one line each, unless `verbose`.
+pub(super) fn text(run: &Run, style: &Style, verbose: bool) -> String {
+    let (findings, room, all) = (run.verdict.findings(), style.width.unwrap_or(WIDTH), run.verdict.survivals());
+    let is_short = !verbose && all.iter().any(|redis| redis.system != all[0].system);
+    let mut out = String::from(if is_short { "\n" } else { "" });
+    let systems: BTreeSet<&str> = all.iter().filter(|_| is_short).map(|redis| redis.system).collect();
+    for system in systems {
+        let lines: Vec<String> = all.iter().filter(|redis| redis.system == system).map(|redis| summary(redis, &findings, style)).collect();
+        let _ = writeln!(out, "{}: {}", style.paint(Paint::Strong, harmless(system)), lines.join(" · "));
+    }
+    for redis in all.into_iter().filter(|_| !is_short) {
+        let _ = writeln!(out, "\n{} in {}", style.paint(Paint::Strong, harmless(&name(&redis))), harmless(redis.system));
         let rows = rows(&redis, &findings);
         let width = rows.iter().map(|row| row.event.len()).filter(|width| *width <= EVENT).max().unwrap_or(EVENT);
         let next_line = format!("\n{:1$}", "", width + 4);
@@ -185,13 +232,13 @@ pub(super) fn text(run: &Run, style: &Style) -> String {
         }
     }
     out.extend(not_run(run).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, wrapped(&line, 0, room)))));
-    out.extend(findings.iter().enumerate().map(|(index, reported)| diagnostic::text(index, reported, style)));
+    out.push_str(&diagnostic::all(&findings, style));
     out
 }
 
-/// How many events of all Redis ended how, in one line.
-pub(super) fn counts(run: &Run) -> Option<String> {
-    let word = |result: &Outcome<'_>| match result.fate {
+/// How an event ended, with its rank from good to bad.
+fn outcome(result: &Outcome<'_>) -> (u8, &'static str) {
+    match result.fate {
         _ if result.standing == Standing::Broken => (7, "without a verdict"),
         Fate::Loses => (3, "lost"),
         Fate::NeverStarts => (4, "not started"),
@@ -201,8 +248,12 @@ pub(super) fn counts(run: &Run) -> Option<String> {
         _ if result.worst.lost_in_flight().is_some() => (2, "lost the last writes"),
         Fate::Waits => (1, "kept after waiting"),
         Fate::Keeps => (0, "kept"),
-    };
-    let mut words: Vec<_> = run.verdict.survivals().iter().flat_map(|redis| redis.results.values()).map(word).collect();
+    }
+}
+
+/// How many events of all Redis ended how, in one line.
+pub(super) fn counts(run: &Run) -> Option<String> {
+    let mut words: Vec<_> = run.verdict.survivals().iter().flat_map(|redis| redis.results.values()).map(outcome).collect();
     words.sort_unstable();
     let parts: Vec<String> = words.chunk_by(PartialEq::eq).map(|same| format!("{} {}", same.len(), same[0].1)).collect();
     (!words.is_empty()).then(|| format!("{} in {}: {}", plural(words.len(), "event"), seconds(run.took), parts.join(", ")))
@@ -231,7 +282,7 @@ mod tests {
 
     #[test]
     fn rows_are_narrow_and_refer_to_numbered_findings() {
-        let text = text(&run(), &Style::PLAIN);
+        let text = text(&run(), &Style::PLAIN, false);
         for expected in [
             "  pod deleted  DOES NOT RECOVER; keeps all 300 writes · down 0.41 s [1]\n",
             "  node lost    LOSES all 300 writes · down 0.41 s [2]\n",
@@ -264,6 +315,6 @@ mod tests {
         let dead =
             |&event| Survival { acknowledged: 0, down_ms: None, ..Survival::sample(event, Fate::NeverStarts, Some("no such option")) };
         let run = Run { verdict: Verdict::of_events(Event::ALL.iter().map(dead)), ..Run::sample() };
-        assert!(text(&run, &Style::PLAIN).contains("\n  every event  NEVER STARTS [1]\n\n"));
+        assert!(text(&run, &Style::PLAIN, false).contains("\n  every event  NEVER STARTS [1]\n\n"));
     }
 }

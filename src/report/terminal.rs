@@ -3,7 +3,7 @@
 use super::{
     Run, Style,
     causes::{Reason, ids, reasons, step_and_message, told, word},
-    caveats,
+    caveats, remarks,
     style::{Paint, harmless, plural, seconds},
     survival,
 };
@@ -28,11 +28,15 @@ pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
 /// Writes the whole report; `verbose` adds what was measured.
 pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
     let mut out = String::new();
+    if run.verdict.scenarios.is_empty() && run.unmeasured.is_some() && !verbose {
+        ending(&mut out, run, style);
+        return out;
+    }
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !survival::tells(guarantee));
     let title = format!("redis-conformance {} · target {}", run.version, run.target);
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
-    out.push_str(&survival::text(run, style));
+    out.push_str(&survival::text(run, style, verbose));
     let columns = Columns::of(&guarantees, style);
     let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
     let reasons = reasons(&guarantees);
@@ -80,7 +84,8 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
             let _ = writeln!(out, "  {}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text));
         }
     }
-    let remarks: Vec<String> = run.verdict.remarks.iter().map(|remark| harmless(remark)).chain(common).collect();
+    let remarks: Vec<String> = run.verdict.remarks.iter().map(|remark| in_its_words(run, &harmless(remark))).chain(common).collect();
+    let remarks = remarks::short(&remarks, verbose || !guarantees.is_empty());
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         for remark in remarks {
@@ -344,7 +349,13 @@ fn counted(out: &mut String, run: &Run, style: &Style) {
 fn ending(out: &mut String, run: &Run, style: &Style) {
     let ending = run.exit();
     let exit = style.paint(paint_of(ending.exit), ending.exit.to_string());
-    let _ = writeln!(out, "{exit} (exit {}): {}", ending.exit.code(), ending.reason);
+    let _ = writeln!(out, "{exit} (exit {}): {}", ending.exit.code(), in_its_words(run, &ending.reason));
+}
+
+/// In the words of Docker Compose, if every Redis of the run is a service.
+fn in_its_words(run: &Run, text: &str) -> String {
+    let is_of_compose = |scenario: &ScenarioResult| scenario.survival.as_ref().is_some_and(|survival| survival.details.of_compose);
+    survival::worded(run.verdict.scenarios.iter().all(is_of_compose), text)
 }
 
 /// The colour of how a run ended.

@@ -22,6 +22,7 @@ pub(crate) fn check(set: &Index<'_>, roles: &Roles) -> Vec<Finding> {
                 add(&mut findings, Finding { severity, ..explanation.predicted().into_finding(rule, "") });
             }
         }
+        findings.iter_mut().for_each(|finding| facts.reword(finding));
         all.extend(findings);
     }
     // Several Redis may share their Sentinels.
@@ -75,7 +76,7 @@ impl<'a> Facts<'a> {
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
         let append_only = self.known("appendonly", "no")?.eq_ignore_ascii_case("yes");
         let saves = !self.redis.server.config.saves().is_empty();
-        (append_only || self.redis.server.config.unknown("save").is_none()).then_some((append_only, saves))
+        (append_only || self.known("save", "").is_some()).then_some((append_only, saves))
     }
 
     /// Whether it writes files to a volume that outlives the pod.

@@ -3,6 +3,7 @@
 use crate::{
     manifest::{
         Container, Index, Object, Place, Roles, Workload,
+        compose::in_compose_words,
         roles::{self, Server, Setting},
     },
     rules::logs,
@@ -10,6 +11,7 @@ use crate::{
         observation::{Observation, Shard},
         view::Member,
     },
+    verdict::finding::Finding,
 };
 
 /// The manifests of one run.
@@ -47,6 +49,12 @@ impl<'a> Facts<'a> {
 
     pub(super) fn is_compose(&self, server: &Server) -> bool {
         self.set.get(&server.id.workload).is_some_and(Object::is_of_compose)
+    }
+
+    /// Puts a finding about a Compose service into the words of Compose.
+    pub(super) fn reword(&self, finding: &mut Finding) {
+        let texts = [&mut finding.text].into_iter().chain(finding.fix.as_mut().map(|fix| &mut fix.text));
+        texts.filter(|_| self.is_compose(&self.redis.server)).for_each(|text| *text = in_compose_words(text));
     }
 
     /// A Service by its name, preferably in the namespace under test.

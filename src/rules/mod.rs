@@ -26,6 +26,7 @@ use crate::{
     },
     verdict::{finding::Finding, survival::Cause},
 };
+pub(crate) use causes::meant_setting;
 pub(crate) use checks::check;
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
@@ -124,6 +125,7 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
             }
         }
     }
+    findings.iter_mut().for_each(|finding| facts.reword(finding));
     Diagnosis { findings, causes }
 }
 

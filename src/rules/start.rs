@@ -23,7 +23,7 @@ const LONGEST_PORT_NAME: usize = 15;
 const LONGEST_LABEL: usize = 63;
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let refusal = facts.object()?.refusals().into_iter().next()?;
+    let refusal = facts.object().filter(|object| object.obstacle().is_none())?.refusals().into_iter().next()?;
     Some(facts.warn(format!("the API server refuses it: {}", refusal.reason)).at(refusal.place).certain_if(true))
 }
 

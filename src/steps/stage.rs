@@ -51,6 +51,8 @@ pub(in crate::steps) struct Stage {
     mutated: bool,
     /// The set holds only what Redis needs, and has a stand-in for all that is in no file.
     is_complete: bool,
+    /// The objects that were left out because the API server refuses them.
+    pub(super) refused: Vec<crate::target::Refusal>,
     /// A storage class that this scenario must not have.
     pub(in crate::steps) absent_class: Option<String>,
     /// The tree as this scenario may change it, and the folder that goes with the scenario.
@@ -89,6 +91,7 @@ impl Stage {
             applied: None,
             mutated: false,
             is_complete: false,
+            refused: Vec::new(),
             absent_class: None,
             copy: None,
         }

@@ -1,6 +1,7 @@
 //! How a running Redis stores its data, and which events the manifests thereby promise that it survives.
 
 use super::{Event, events::Destroys};
+use crate::manifest::compose::CONTAINER_LAYER;
 use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -80,6 +81,7 @@ impl Persistence {
             Storage::BesideClaim if event == Event::Upgrade => return None,
             Storage::Claim | Storage::BesideClaim => "a claim is mounted",
             Storage::Container => return None,
+            _ if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful => return None,
             _ if event.spec().destroys == Destroys::Container => "a volume of the pod holds the data",
             _ => return None,
         };

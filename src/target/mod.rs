@@ -182,6 +182,12 @@ pub struct Applied {
 }
 
 impl Applied {
+    /// The remark that another version of Redis runs for this image.
+    pub(crate) fn other_version(&self, image: &str) -> Option<&String> {
+        let start = format!("{image}: Redis ");
+        self.remarks.iter().find(|remark| remark.starts_with(&start))
+    }
+
     /// The container, if it is not started.
     #[must_use]
     pub fn left_out(&self, owner: &ObjectKey, container: &str) -> Option<&WithoutProgram> {
@@ -315,6 +321,11 @@ pub trait Target: Send + Sync {
             reason: "its storage makes directories that everybody may write".into(),
         }
         .into())
+    }
+
+    /// The volumes that an image declares; `None` if the image itself is not at hand.
+    async fn image_volumes(&self, _image: &str) -> Option<Vec<std::path::PathBuf>> {
+        None
     }
 
     /// The bytes of memory and of disk that are free for data. Unsupported where the nodes are not on this machine.

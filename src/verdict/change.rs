@@ -2,11 +2,11 @@
 
 use super::{
     BLOCKED, Ending, Exit, Guarantee, Outcome, Reported, Standing, Verdict,
-    finding::{Basis, Severity},
+    finding::{Basis, Finding, Severity},
     step_and_message, survival,
 };
 use crate::{
-    manifest::Place,
+    manifest::{Place, compose::in_compose_words},
     survival::{Event, OLD_DO_NOT_RUN},
 };
 use serde::Serialize;
@@ -160,6 +160,9 @@ pub struct Changes {
     /// Why the comparison could not be made.
     #[serde(skip)]
     pub error: Option<Ending>,
+    /// The systems that are Compose files.
+    #[serde(skip)]
+    pub of_compose: BTreeSet<String>,
 }
 
 /// Where a thing is found again in the other version.
@@ -180,6 +183,8 @@ struct Seen {
     observed: Vec<String>,
     /// One of them says that something was not tested.
     untested: bool,
+    /// Redis did not start at all, so no event was tried.
+    unstarted: bool,
     /// The user has accepted all that the run proved.
     accepted: bool,
     /// The event exists only for deployments with several pods, or runs only on request.
@@ -258,6 +263,7 @@ impl Changes {
         };
         let mut unmatched: BTreeMap<&Key, &Seen> = old.iter().filter(|seen| !seen.inapplicable).map(|seen| (&seen.key, seen)).collect();
         let indices = self.take_findings(after);
+        self.note_compose(system, [before, after]);
         for seen in new {
             if seen.inapplicable && !unmatched.get(&seen.key).is_some_and(|old| old.fails_over()) {
                 unmatched.remove(&seen.key);
@@ -275,8 +281,10 @@ impl Changes {
                 let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
                 let syncs_less = shows(&seen, "appendfsync-no") && old.is_some_and(|old| shows(old, "appendfsync-everysec"));
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
-                let findings = seen.findings.iter().map(|index| indices[*index]).collect();
-                self.changes.push(seen.into_change(system, before, turn, findings));
+                let mut findings: Vec<usize> = seen.findings.iter().map(|index| indices[*index]).collect();
+                let is_untested = seen.unstarted && Turn::BAD.contains(&turn);
+                findings.extend(is_untested.then(|| self.call_untested(system, &seen, &findings)));
+                self.changes.push(seen.into_change(system, before, if is_untested { Turn::Unknown } else { turn }, findings));
             }
         }
         for ((redis, _, event), seen) in unmatched {
@@ -305,6 +313,7 @@ impl Changes {
 
     /// Adds what rolling the change out did. It is worse if it loses what a restart of the base keeps, or has an error that the base has not.
     pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
+        self.note_compose(system, [before, upgrade]);
         let mut upgrade = upgrade.clone();
         let without_data = upgrade.scenarios.extract_if(.., |scenario| step_and_message(&scenario.outcome).1.starts_with(OLD_DO_NOT_RUN));
         let names = without_data.filter_map(|scenario| scenario.survival).map(|survival| survival.redis);
@@ -334,6 +343,29 @@ impl Changes {
         }
     }
 
+    fn note_compose(&mut self, system: &str, verdicts: [&Verdict; 2]) {
+        let is_of_compose = verdicts.iter().flat_map(|verdict| verdict.events()).any(|(_, survival)| survival.details.of_compose);
+        self.of_compose.extend(is_of_compose.then(|| system.to_owned()));
+    }
+
+    /// A text about a system, in the words of its input.
+    pub(crate) fn worded(&self, system: &str, text: &str) -> String {
+        if self.of_compose.contains(system) { in_compose_words(text) } else { text.to_owned() }
+    }
+
+    /// Adds the finding that a Redis which does not start was not tested, once. Returns its index.
+    fn call_untested(&mut self, system: &str, seen: &Seen, causes: &[usize]) -> usize {
+        let system = causes.first().map_or(system, |index| &self.findings[*index].system).to_owned();
+        let text = "Redis does not start, so nothing shows what the change does to its data. Correct the error that stops it".to_owned();
+        let finding = Finding::not_tested(seen.key.0.clone(), text, seen.place.clone());
+        self.findings.iter().position(|known| known.is(&system, &finding)).unwrap_or_else(|| {
+            let first = causes.first().map(|index| &self.findings[*index]);
+            let of_compose = first.is_some_and(|reported| reported.of_compose);
+            self.findings.push(Reported { of_compose, ..Reported::new(finding, &system, None) });
+            self.findings.len() - 1
+        })
+    }
+
     /// Adds the findings of a verdict, each once, and returns their indices.
     fn take_findings(&mut self, verdict: &Verdict) -> Vec<usize> {
         let take = |new: Reported| {
@@ -354,10 +386,10 @@ impl Changes {
 
     /// The Redis and the promises that turned out so, each once.
     fn subjects(&self, turns: &[Turn]) -> String {
-        let mut names: Vec<&str> = Vec::new();
-        for change in self.turned(turns) {
-            if !names.contains(&change.subject.as_str()) {
-                names.push(&change.subject);
+        let mut names: Vec<String> = Vec::new();
+        for name in self.turned(turns).map(|change| self.worded(&change.system, &change.subject)) {
+            if !names.contains(&name) {
+                names.push(name);
             }
         }
         names.join(", ")
@@ -383,6 +415,12 @@ impl Changes {
             (Exit::Conformant, "nothing that Redis needs has changed".into())
         } else if self.turned(&[Turn::Accepted]).next().is_some() {
             (Exit::Conformant, format!("nothing got worse but what was accepted: {}", of(&[Turn::Accepted])))
+        } else if !bad.is_empty() {
+            let why = if of(&[Turn::AsBad]).is_empty() { "it is new" } else { "the change did not cause it" };
+            (
+                Exit::Conformant,
+                format!("nothing got worse; {bad} loses writes or fails, which passes because {why} (to fail on it, add --strict)"),
+            )
         } else {
             (Exit::Conformant, "nothing got worse".into())
         };
@@ -423,6 +461,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
                 errors: errors().map(|error| error.id.clone()).collect(),
                 observed: proven().filter(|finding| finding.severity == Severity::Warning).map(|finding| finding.id.clone()).collect(),
                 untested: own().any(|finding| finding.severity == Severity::Untested),
+                unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
                 accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
                 findings,
                 optional,
@@ -451,6 +490,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             errors: Vec::new(),
             observed: Vec::new(),
             untested: false,
+            unstarted: false,
             accepted: false,
             optional: false,
             inapplicable: false,

@@ -206,10 +206,14 @@ impl Verdict {
             return Ending::new(Exit::Undecided, reason);
         }
         let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
-        let lost = if self.events().any(|(_, survival)| survival.loses_earlier_writes()) {
-            Some("writes are lost, but the manifests promise to keep none of them".to_owned())
-        } else {
-            self.naming("the last writes are lost at", |_, survival| survival.lost_in_flight().is_some())
+        let losing = self.events().map(|(_, survival)| survival).filter(|survival| survival.loses_earlier_writes());
+        let lost = match losing.map(|survival| survival.event).min() {
+            Some(event) => Some(format!(
+                "writes are lost, which passes because the manifests do not promise to keep them at these events (to fail on it, add --require {event})"
+            )),
+            None => self
+                .naming("the last writes are lost at", |_, survival| survival.lost_in_flight().is_some())
+                .map(|lost| format!("{lost}, which passes because the settings allow it (--max-loss sets a limit)")),
         };
         let kept = (lost.is_none() && down.is_none()).then(|| "no acknowledged write is lost".to_owned());
         let untried = self.naming("not tried:", |_, survival| survival.fate == Fate::NotTried);

@@ -6,6 +6,7 @@ use super::{
     step_and_message,
     survival::{Fate, Survival},
 };
+use crate::manifest::{Place, compose::in_compose_words};
 use serde::Serialize;
 use std::{cmp::Reverse, fmt};
 
@@ -24,11 +25,18 @@ pub struct Reported {
     /// The line to edit, without secrets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub excerpt: Option<String>,
+    #[serde(skip)]
+    pub(crate) of_compose: bool,
 }
 
 impl Reported {
     pub(crate) fn new(finding: Finding, system: &str, excerpt: Option<String>) -> Self {
-        Self { finding, system: system.into(), excerpt }
+        Self { finding, system: system.into(), excerpt, of_compose: false }
+    }
+
+    /// Its subject in the words of its input.
+    pub(crate) fn subject(&self) -> String {
+        if self.of_compose { in_compose_words(&self.finding.subject) } else { self.finding.subject.clone() }
     }
 
     pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
@@ -38,6 +46,24 @@ impl Reported {
 }
 
 impl Finding {
+    /// The finding for what may be a Redis and has no result.
+    pub(crate) fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
+        let (id, severity, basis) = ("not-tested".into(), Severity::Untested, Basis::Observed);
+        Self {
+            id,
+            severity,
+            basis,
+            text,
+            place,
+            subject,
+            events: Vec::new(),
+            evidence: Vec::new(),
+            fix: None,
+            values_key: None,
+            accepted: None,
+        }
+    }
+
     pub(super) fn merge(&mut self, mut other: Self) {
         // Severity, basis and text stay together: an observed warning does not prove a predicted error.
         if (other.severity, other.basis) > (self.severity, self.basis) {
@@ -133,7 +159,7 @@ impl Verdict {
                     continue;
                 }
                 let excerpt = finding.place.as_ref().and_then(|place| survival.details.excerpts.get(&place.to_string())).cloned();
-                all.push(Reported { finding, system: scenario.system.clone(), excerpt });
+                all.push(Reported { finding, system: scenario.system.clone(), excerpt, of_compose: survival.details.of_compose });
             }
         }
         all.sort_by_key(|reported| Reverse(reported.finding.severity));

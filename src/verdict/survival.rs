@@ -67,6 +67,9 @@ pub struct Survival {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Details {
+    /// The Redis is a service of a Compose file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) of_compose: bool,
     /// The writes made during the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<InFlight>,

@@ -108,7 +108,8 @@ fn a_chart_that_cannot_be_rendered_is_no_violation(#[case] arguments: &str, #[ca
     "apiVersion: databases.spotahome.com/v1\nkind: RedisFailover\nmetadata: {name: b}\n",
     "RedisFailover b was not tested: it is made by an operator"
 )]
-#[case::an_unknown_image(&PLAIN.replace("plain", "other").replace("'redis:7'", "acme/store, ports: [{containerPort: 6379}]"), "acme/store may be a Redis server")]
+#[case::an_unknown_image(&PLAIN.replace("plain", "other").replace("'redis:7'", "acme/store, ports: [{containerPort: 6379}]").replace("name: redis", "name: store"), "acme/store may be a Redis server")]
+#[case::an_unknown_image_called_redis(&PLAIN.replace("plain", "other").replace("'redis:7'", "acme/store, ports: [{containerPort: 6379}]"), "Pod default/other was not tested")]
 #[case::keydb(&PLAIN.replace("plain", "other").replace("'redis:7'", "eqalpha/keydb"), "Pod default/other was not tested")]
 #[case::redis_stack(&PLAIN.replace("plain", "other").replace("'redis:7'", "redis/redis-stack-server"), "Pod default/other was not tested")]
 #[case::a_chart_that_is_not_there(&FLUX.replace("chart: store", "chart: redis"), "Helm cannot pull the chart redis 1.0.0")]

@@ -98,13 +98,19 @@ fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Va
     let _alone = ready();
     let before = left();
     redis["image"] = json!("redis:7");
+    // For data in the container the table has `up --force-recreate`, which loses it, and not `restart`.
+    let is_in_container = redis["command"] == "--appendonly yes --dir /tmp" && redis["tmpfs"].is_null();
     let project = Project::new(json!({ "services": { "redis": redis }, "volumes": { "data": {} } }));
     let mut verify = program(&["verify", ".", "--format", "json", "--event", "container-killed,container-terminated,pod-deleted"]);
     let output = verify.current_dir(project.folder.path()).output().expect("the program starts");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", told(&output)));
     let rows = report["survival"][0]["results"].as_object().expect("a table");
     project.run("up -d");
-    for (key, command) in ["kill", "restart", "up --force-recreate", "down"].into_iter().enumerate() {
+    for (key, command) in ["kill", "restart", "up --force-recreate", "down"]
+        .into_iter()
+        .filter(|command| !is_in_container || *command != "restart")
+        .enumerate()
+    {
         assert_eq!(project.redis(&format!("set {key} 1")), "OK");
         match command {
             "down" => down_and_up(&project),

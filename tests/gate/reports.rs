@@ -54,7 +54,8 @@ fn findings_have_their_own_fingerprints_and_paths_from_the_top() {
 #[case::an_older_command_of_the_runner("##[warning]x", "text", "##[warning]")]
 #[case::a_link("www.example.com", "markdown", "www.example")]
 fn a_name_stays_text(#[case] folder: &str, #[case] format: &str, #[case] active: &str) {
-    let output = between(&[(&format!("{folder}/r.yaml"), "redis: [\nkind: Pod\n")], &[("README.md", "Shop\n")], &["--format", format]);
+    let output =
+        between(&[(&format!("{folder}/r.yaml"), "kind: Pod\nmetadata: {name: redis\n")], &[("README.md", "Shop\n")], &["--format", format]);
     expect(&output, 0, "\u{2060}");
     assert!(!output.1.replace("\n  ", "\n").contains(active), "{}", output.1);
 }

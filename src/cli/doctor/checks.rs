@@ -1,13 +1,10 @@
 //! The register of what `doctor` looks at.
 
-use super::{
-    super::{Arguments, target::is_without_registries},
-    Need, Required,
-};
+use super::{super::Arguments, Need, Required};
 use crate::{
     evidence::free_mebibytes,
     image::Store,
-    target::image::{Programs, cache},
+    target::image::{Programs, cache, is_without_registries},
 };
 use nix::unistd::geteuid;
 use std::{

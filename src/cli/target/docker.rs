@@ -1,14 +1,15 @@
 //! Docker: the same command once more in a container, with the files that it reads and writes.
 
-use super::{
-    super::{Arguments, Command, Problem, home, images::images as images_of, what::What},
-    is_without_registries,
-};
+use super::super::{Arguments, Command, Problem, images::images as images_of, what::What};
 use crate::{
     config::{self, Config},
     manifest,
     report::{ColorWhen, Style},
-    target::docker::{self, Errand},
+    selection::{Selection, home},
+    target::{
+        docker::{self, Errand},
+        image::is_without_registries,
+    },
     verdict::Exit,
 };
 use anyhow::Context as _;
@@ -22,7 +23,7 @@ use tokio::runtime::Builder;
 
 /// Runs the command of this process in Docker.
 pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
-    let config = arguments.config()?;
+    let (config, what) = (arguments.config()?, &what.selection());
     let mut errand = Errand { reads: reads(&config, arguments.config.as_deref(), what), ..Errand::default() };
     errand.variables.extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
     // There, nothing is a terminal.
@@ -58,7 +59,7 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
 }
 
 /// The images of the manifests that the command is about. What is wrong with those, the command itself says.
-fn images(config: &Config, what: &What) -> Result<Vec<String>, Problem> {
+fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
     let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
     what.apply_values(config);
     let mut images = BTreeSet::new();
@@ -75,7 +76,7 @@ fn images(config: &Config, what: &What) -> Result<Vec<String>, Problem> {
 }
 
 /// The files and folders that the command reads.
-fn reads(config: &Config, file: Option<&Path>, what: &What) -> Vec<PathBuf> {
+fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf> {
     let mut all = what.reads();
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config::FILE)).filter(|path| path.is_file())));
     all.extend(config.systems.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));

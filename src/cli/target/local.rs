@@ -7,7 +7,7 @@ use crate::{
     report::Event,
     target::{
         Target, TargetError,
-        image::{self, Programs},
+        image::{self, Programs, is_without_registries},
         local::control::{LocalOptions, LocalTarget},
     },
 };
@@ -27,14 +27,6 @@ const MONITOR_GRACE: Duration = Duration::from_secs(4);
 const TOLERATION: Duration = Duration::from_secs(2);
 /// Enough for five Redis that must not share a node; a node costs nothing until a pod runs there.
 const NODES: usize = 5;
-
-/// If set, no image comes from a registry or its cache: programs of this machine run in their place.
-const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
-
-/// Whether all images are those of this machine.
-pub(in crate::cli) fn is_without_registries() -> bool {
-    std::env::var_os(WITHOUT).is_some_and(|value| !value.is_empty())
-}
 
 /// Images from registries, and programs of the config file that stand for some. `events` hears how far each image is.
 ///

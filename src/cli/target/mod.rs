@@ -9,7 +9,7 @@ mod local;
 use super::Problem;
 use crate::{case::Provider, config::Config, report::Event};
 use clap::Args;
-pub(super) use local::{is_without_registries, with_registries};
+pub(super) use local::with_registries;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 

@@ -1,43 +1,59 @@
 //! Docker Compose files as manifest sets: each service becomes a Deployment, and a Service under its name. It runs no container.
 
-mod client;
+mod merge;
+mod paths;
 mod port;
+mod resolve;
 mod service;
 mod storage;
+mod unset;
+mod variables;
+mod words;
 mod written;
 
-use self::{port::Port, service::Pod, written::Written};
-use super::{
-    ManifestError, ManifestSet, Object, ObjectKey, Place, Roles, STANDARD_INPUT, files,
-    json::{list, map, text},
-    load::blocking,
-    roles::Volume,
-    yaml,
+use self::{
+    port::Port,
+    resolve::{Resolved, resolve},
+    service::{Pod, allowed},
+    unset::Usage,
+    written::Written,
 };
+use super::{
+    Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+    concern::is_redis_service,
+    files,
+    json::{list, map, text},
+    pointer,
+    roles::{Redis, Server, Volume},
+    untested::is_name_of_a_server,
+};
+use crate::trust;
+pub(super) use paths::{chosen_by_env, is_named_for_compose, needs_a_base, only_changes, sources};
+pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::Arc,
 };
-pub(crate) use storage::keep_anonymous_volumes;
+pub(crate) use storage::{CONTAINER_LAYER, keep_anonymous_volumes, with_image_volumes};
+pub(crate) use unset::STAND_IN_PASSWORD;
+pub(crate) use words::in_compose_words;
 
 /// The label by which Docker Compose marks what belongs to a service; its value is the service's name.
 const SERVICE: &str = "com.docker.compose.service";
 
-/// The annotation of a Redis whose data is on no volume in Docker: `restart` keeps it, and a new container has none.
-const IN_CONTAINER: &str = "redis-conformance.io/data-in-container";
+/// The annotation of a service that cannot run here, with the reason. Its place is under the same key.
+const OBSTACLE: &str = "redis-conformance.io/obstacle";
+/// The annotation with the settings that unset variables decide: `maxmemory=LIMIT,timeout=IDLE`.
+const UNSET_SETTINGS: &str = "redis-conformance.io/unset-settings";
+/// The annotation with the unset variables of a service, other than passwords.
+const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 
 /// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of the Deployment stands for it.
 const NO_RESTART: &str = "/restart";
-/// Where a Compose file is looked for, in the order of Docker Compose.
-const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
 /// Places and what is to be said of them.
 type Remarks = Vec<(Place, String)>;
-
-/// Services that cannot be run, each with the reason.
-type LeftOut = BTreeMap<String, (Place, String)>;
 
 /// What Docker Compose would run, with what is needed to read it.
 struct Project {
@@ -46,91 +62,49 @@ struct Project {
     written: Written,
     /// Where relative paths begin.
     folder: PathBuf,
+    unset: BTreeMap<String, Vec<Usage>>,
 }
 
-/// The set of a Compose file, or of a folder that has one; `None` where there is none.
-pub(super) async fn load(path: &Path) -> Result<Option<ManifestSet>, ManifestError> {
-    load_with_images(path, BTreeMap::new()).await
-}
-
-/// The same, where a service without an image gets the one that `images` has for its port.
-pub(crate) async fn load_with_images(path: &Path, images: BTreeMap<u16, String>) -> Result<Option<ManifestSet>, ManifestError> {
-    let files = files_of(path);
+/// The set of a project's files, and the services that may be a Redis and cannot run; `None` if the files have no services. A service without
+/// an image gets the one that `images` has for its port.
+pub(crate) fn load(files: &[PathBuf], images: &BTreeMap<u16, String>) -> Result<Option<(ManifestSet, Vec<Untested>)>, ManifestError> {
     let Some(first) = files.first() else { return Ok(None) };
     let folder = files::normal(first.parent().unwrap_or(Path::new("")));
-    let read = files.clone();
-    let written = blocking(path, move || Written::read(&read)).await?;
-    if !written.has_services() {
-        return Ok(None);
-    }
-    written.check()?;
-    written.check_references(0)?;
-    let resolved = if path == Path::new(STANDARD_INPUT) { None } else { client::resolve(&files, &written).await? };
-    blocking(path, move || {
-        let ((mut model, mut remarks), left_out) = match resolved {
-            Some(resolved) => (resolved, LeftOut::new()),
-            None => written.as_it_is(),
-        };
-        for (name, service) in model["services"]
-            .as_object_mut()
-            .into_iter()
-            .flatten()
-            .filter(|(name, service)| service["image"].is_null() && !left_out.contains_key(*name))
-        {
-            if let Some(image) = list(service, "/ports").iter().flat_map(Port::all).find_map(|port| images.get(&port.target)) {
-                service["image"] = json!(image);
-                let words = format!("{name} is not built: it runs {image}, which the manifests have for its port");
-                remarks.push((written.place(&format!("/services/{name}/build"), ""), words));
-            }
+    let Resolved { mut model, written, mut remarks, unset, .. } = resolve(files, &folder)?;
+    let Some(services) = model.get_mut("services").and_then(Value::as_object_mut) else { return Ok(None) };
+    services.retain(|_, service| service.is_object());
+    for (name, service) in services.iter_mut().filter(|(_, service)| service["image"].is_null()) {
+        if let Some(image) = list(service, "/ports").iter().flat_map(Port::all).find_map(|port| images.get(&port.target)) {
+            service["image"] = json!(image);
+            let words = format!("{name} is not built: it runs {image}, which the manifests have for its port");
+            remarks.push((written.place(&format!("/services/{name}/build"), ""), words));
         }
-        Project { model: unescaped(model), written, folder }.into_set(remarks, left_out).map(Some)
-    })
-    .await
+    }
+    Project { model, written, folder, unset }.into_set(remarks).map(Some)
 }
 
 /// The annotation of a claim that says which volume or folder of the host it is.
 pub(crate) const VOLUME: &str = "redis-conformance.io/compose-volume";
 
-/// The file that Docker Compose reads by default after this one.
-pub(crate) fn override_of(file: &Path) -> Option<PathBuf> {
-    let overrides = NAMES.iter().map(|name| file.with_file_name(name.replace('.', ".override.")));
-    overrides.filter(|_| file.is_file() && NAMES.iter().any(|name| file.ends_with(name))).find(|file| file.is_file())
-}
-
-/// The files that Docker Compose reads for a path, the one that overrides the other last.
-pub(crate) fn files_of(path: &Path) -> Vec<PathBuf> {
-    if !path.is_dir() {
-        let mut overridden = NAMES.iter().map(|name| path.with_file_name(name));
-        let overridden = overridden.find(|file| override_of(file).is_some_and(|file| file == path));
-        return overridden.iter().map(PathBuf::as_path).chain([path]).map(files::normal).collect();
-    }
-    let Some(file) = NAMES.iter().map(|name| path.join(name)).find(|file| file.is_file()) else { return Vec::new() };
-    let overrides = NAMES.iter().map(|name| path.join(name.replace('.', ".override."))).find(|file| file.is_file());
-    std::iter::once(file).chain(overrides).map(|file| files::normal(&file)).collect()
-}
-
-/// The value with `$$` read as the one sign that it stands for.
-fn unescaped(value: Value) -> Value {
-    match value {
-        Value::String(text) => Value::String(text.replace("$$", "$")),
-        Value::Array(items) => items.into_iter().map(unescaped).collect(),
-        Value::Object(fields) => fields.into_iter().map(|(name, value)| (name, unescaped(value))).collect(),
-        other => other,
-    }
+fn annotate(object: &mut Object, key: &str, value: String) {
+    pointer::set(&mut object.json, &pointer::join("/metadata/annotations", key), value.into());
 }
 
 impl Project {
-    /// A path of the model, relative to the current folder if it is below it. Docker Compose makes all of them absolute.
+    /// A path of the model, as it is from the current folder.
     fn path(&self, path: &str) -> PathBuf {
-        let path = files::normal(&self.folder.join(path));
-        let here = std::env::current_dir().ok().filter(|_| self.folder.is_relative());
-        let path = here.and_then(|here| Some(path.strip_prefix(here).ok()?.to_owned())).unwrap_or(path);
-        if path.as_os_str().is_empty() { PathBuf::from(".") } else { path }
+        Some(files::normal(&self.folder.join(path))).filter(|path| !path.as_os_str().is_empty()).unwrap_or_else(|| ".".into())
+    }
+
+    /// The name of a volume on the host, as far as the files decide it.
+    fn volume_name(&self, key: &str) -> String {
+        let own = self.model["volumes"][key]["name"].as_str().map(str::to_owned);
+        own.unwrap_or_else(|| self.model["name"].as_str().map_or_else(|| key.to_owned(), |project| format!("{project}-{key}")))
     }
 
     /// Which volume of the host a named volume is. A change of this text leaves the data behind.
     fn volume(&self, key: &str) -> String {
-        let (definition, name) = (&self.model["volumes"][key], self.written.volume_name(key));
+        let (definition, name) = (&self.model["volumes"][key], self.volume_name(key));
         let variables = files::read_text(&self.folder.join(".env")).unwrap_or_default();
         let project = variables.lines().find_map(|line| line.strip_prefix("COMPOSE_PROJECT_NAME="));
         let project = project.or(self.folder.file_name().and_then(|name| name.to_str()));
@@ -144,61 +118,168 @@ impl Project {
         [format!("volume {name}"), owner].into_iter().chain(options).collect()
     }
 
-    fn into_set(self, remarks: Remarks, mut left_out: LeftOut) -> Result<ManifestSet, ManifestError> {
-        let mut set = ManifestSet { remarks, ..ManifestSet::default() };
-        for (name, service) in map(&self.model, "/services") {
-            let place = self.written.place(&format!("/services/{name}"), "");
-            if left_out.contains_key(name) {
-                continue;
-            }
-            if text(service, "/image").is_empty() {
-                let build = self.written.place(&format!("/services/{name}/build"), "");
-                let words = if service["build"].is_null() {
-                    format!("{name} has no image: name one, such as `image: redis:7`")
-                } else {
-                    format!("{name} is built and has no image: build it (`docker compose build`) and name the result by `image:`")
-                };
-                left_out.insert(name.clone(), (build, words));
-                continue;
-            }
-            let (objects, remarks) = Pod::of(&self, name, service, place);
-            set.objects.extend(objects);
-            set.remarks.extend(remarks);
+    fn place(&self, service: &str, field: &str, holding: &str) -> Place {
+        self.written.place(&format!("{}/{field}", pointer::join("/services", service)), holding)
+    }
+
+    /// Refuses what Docker Compose refuses in a service.
+    fn check(&self, name: &str, service: &Value) -> Result<(), ManifestError> {
+        let is_needed = |(other, needs): &(&String, &Value)| self.model["services"].get(other).is_none() && needs["required"] != false;
+        let (place, words) = if let Some((other, _)) = map(service, "/depends_on").iter().find(is_needed) {
+            (
+                self.place(name, "depends_on", other),
+                format!("{name} depends on {other}, and there is no such service: add it or correct the name"),
+            )
+        } else if let Some(field) = map(service, "").keys().find(|field| !service::is_field(field)) {
+            (self.place(name, field, ""), format!("Docker Compose knows no field `{field}`: correct the name"))
+        } else if let Some(volume) = storage::named_volumes(service).find(|volume| self.model["volumes"].get(volume).is_none()) {
+            (
+                self.place(name, "volumes", &volume),
+                format!("{name} mounts the volume {volume}, which is not declared: add it to the top-level `volumes`"),
+            )
+        } else {
+            return Ok(());
+        };
+        Err(ManifestError::Compose { place, words })
+    }
+
+    /// A service without an image: untested if it may be a Redis, otherwise a remark.
+    fn leave_out(&self, name: &str, service: &Value, set: &mut ManifestSet) -> Option<Untested> {
+        let (place, reason) = if service["build"].is_null() {
+            (self.place(name, "image", ""), format!("{name} has no image: name one, such as `image: redis:7`"))
+        } else {
+            (
+                self.place(name, "build", ""),
+                format!("{name} is built and has no image: build it (`docker compose build`) and name the result by `image:`"),
+            )
+        };
+        let ports = ["/ports", "/expose"].into_iter().flat_map(|field| list(service, field)).flat_map(Port::all);
+        let starts_one = ["redis-server", "valkey-server"]
+            .iter()
+            .any(|program| format!("{}{}", service["command"], service["entrypoint"]).contains(program));
+        let has_unset_image = self.unset_in(name).any(|(_, usage)| usage.field == "image");
+        if is_name_of_a_server(name)
+            || starts_one
+            || has_unset_image
+            || self.is_built_from_redis(&service["build"])
+            || ports.into_iter().any(|port| port.target == 6379)
+        {
+            return Some(Untested { subject: format!("service {name}"), place, reason, fingerprint: service.to_string() });
         }
+        set.remark(place, format!("{reason}; it is left out"));
+        None
+    }
+
+    fn is_built_from_redis(&self, build: &Value) -> bool {
+        let context = self.path(build.as_str().or(build["context"].as_str()).unwrap_or("."));
+        let file = context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile"));
+        let text = Some(file)
+            .filter(|file| !build.is_null() && trust::is_inside(file))
+            .and_then(|file| files::read_text(&file).ok())
+            .unwrap_or_default();
+        let base = text.lines().rev().find_map(|line| line.strip_prefix("FROM ")?.split_whitespace().find(|word| !word.starts_with("--")));
+        base.is_some_and(|image| ImageRef::parse(image).family().is_some())
+    }
+
+    fn into_set(self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
+        let (mut set, mut untested) = (ManifestSet { remarks, ..ManifestSet::default() }, Vec::new());
+        for (name, service) in map(&self.model, "/services") {
+            if text(service, "/image").is_empty() {
+                untested.extend(self.leave_out(name, service, &mut set));
+                continue;
+            }
+            let (objects, remarks) = Pod::of(&self, name, service, self.place(name, "", ""));
+            set.objects.extend(objects);
+            set.remarks.extend(remarks.into_iter().filter(|_| is_redis_service(name, service)));
+        }
+        let redis = map(&self.model, "/services").iter().filter(|(name, service)| is_redis_service(name, service));
+        service::rename_hosts(&mut set.objects, redis.flat_map(|(name, service)| service::host_names(name, service)));
         set.settle();
         let roles = Roles::of(&set);
-        if roles.redis.is_empty()
-            && roles.sentinels.is_empty()
-            && let Some((_, (place, words))) = left_out.iter().find(|(name, _)| name.contains("redis")).or(left_out.iter().next())
-        {
-            return Err(ManifestError::Compose { place: place.clone(), words: words.clone() });
+        for server in roles.servers() {
+            let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.id.workload) else { continue };
+            let name = object.service_name().to_owned();
+            self.check(&name, &self.model["services"][&name])?;
+            self.note_unset(object, &name);
+            if let Some((place, reason)) = self.obstacle(&name, server, &roles) {
+                object.places.insert(OBSTACLE.into(), place);
+                annotate(object, OBSTACLE, reason);
+            }
         }
-        set.remarks.extend(left_out.into_values().map(|(place, words)| (place, format!("{words}; it is left out"))));
         for redis in &roles.redis {
-            self.around(&mut set, &redis.server.id.workload, redis.server.port, &redis.data.dir, redis.data.volume == Volume::Container);
+            self.around(&mut set, redis);
             if let Some(claim) = storage::claim_for_mixed_folder(&mut set, redis) {
                 set.objects.push(claim);
                 set.settle();
             }
         }
-        Ok(set)
+        Ok((set, untested))
+    }
+
+    /// The unset variables of a service that are no passwords.
+    fn unset_in<'p>(&'p self, service: &'p str) -> impl Iterator<Item = (&'p String, &'p Usage)> {
+        let all = self.unset.iter().flat_map(|(name, usages)| usages.iter().map(move |usage| (name, usage)));
+        all.filter(move |(name, usage)| usage.service == service && !unset::is_password(usage.option().unwrap_or(name)))
+    }
+
+    fn note_unset(&self, object: &mut Object, name: &str) {
+        let settings = self
+            .unset_in(name)
+            .filter_map(|(variable, usage)| Some(format!("{}={variable}", usage.option().filter(|name| *name != "port")?)));
+        let variables = self.unset_in(name).map(|(variable, _)| variable.clone());
+        for (key, names) in [(UNSET_SETTINGS, settings.collect::<Vec<_>>()), (UNSET_VARIABLES, variables.collect())] {
+            if !names.is_empty() {
+                annotate(object, key, names.join(","));
+            }
+        }
+    }
+
+    /// Why a server would not behave here as it does in Docker.
+    fn obstacle(&self, name: &str, server: &Server, roles: &Roles) -> Option<(Place, String)> {
+        if let Some((variable, usage)) = self.unset_in(name).find(|(_, usage)| usage.decides()) {
+            let reason = format!("the unset variable {variable} decides `{}`; set it in the environment or in .env", usage.option()?);
+            return Some((self.written.place_of_variable(variable), reason));
+        }
+        let service = &self.model["services"][name];
+        let peers =
+            ["replicaof", "sentinel", "replica-announce-ip", "cluster-announce-ip", "bind"].map(|setting| server.config.settings(setting));
+        for (other, its) in map(&self.model, "/services") {
+            let mut addresses = map(its, "/networks").values().filter_map(|network| network["ipv4_address"].as_str());
+            if let Some(address) =
+                addresses.find(|address| peers.iter().copied().flatten().any(|setting| setting.values.iter().any(|value| value == address)))
+            {
+                let reason = format!(
+                    "{name} uses the fixed address {address}, which no container has here; to test it, use the name {}",
+                    allowed(other)
+                );
+                return Some((self.place(other, "networks", ""), reason));
+            }
+        }
+        let has_peers = peers[..2].iter().any(|settings| !settings.is_empty()) && roles.servers().count() > 1;
+        let has_aliases = list(service, "/links").iter().filter_map(Value::as_str).any(|link| link.contains(':'));
+        let fields = [("volumes_from", true), ("network_mode", has_peers), ("extra_hosts", has_peers), ("links", has_peers && has_aliases)];
+        let (field, _) = fields.into_iter().find(|(field, matters)| *matters && !service[field].is_null())?;
+        Some((self.place(name, field, ""), format!("`{field}` of {name} is not supported here; test a copy without it")))
     }
 
     /// What holds for a Redis alone: its image's volume, and what its host makes of it.
-    fn around(&self, set: &mut ManifestSet, key: &ObjectKey, port: u16, dir: &str, in_layer: bool) {
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == *key) else { return };
-        let name = object.str_at(&format!("/metadata/labels/{SERVICE}")).unwrap_or_default().to_owned();
+    fn around(&self, set: &mut ManifestSet, redis: &Redis) {
+        let (id, port, dir) = (&redis.server.id, redis.server.port, &redis.data.dir);
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == id.workload) else { return };
+        let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
-        let place = |field: &str, holding: &str| self.written.place(&format!("/services/{name}/{field}"), holding);
-        if in_layer && !storage::is_in_memory(&self.model, service, dir) {
-            // The official images declare /data as a volume, which Docker Compose keeps until `down`. Elsewhere data is in the container itself.
-            storage::anonymous(object, dir, &place("image", ""));
-            if !Path::new(dir).starts_with("/data") {
-                object.json["metadata"]["annotations"] = json!({ IN_CONTAINER: "true" });
+        let place = |field: &str, holding: &str| self.place(&name, field, holding);
+        if redis.data.volume == Volume::Container && !storage::is_in_memory(&self.model, service, dir) {
+            // The official image declares /data as a volume up to Redis 7. Docker Compose keeps such a volume until `down`.
+            let is_declared = id.image.family() == Some(Family::Redis) && id.image.major().is_some_and(|major| major <= 7);
+            let is_in_data = Path::new(dir).starts_with("/data");
+            storage::implicit(object, dir, is_declared && is_in_data, &place("image", ""));
+            if !is_in_data {
                 let words = format!("{name} keeps its data in {dir}, in the container itself: `up --force-recreate` loses it as well");
                 set.remarks.push((place("command", ""), words));
             }
         }
+        storage::give_owner_of_image(object, redis);
         for open in list(service, "/ports").iter().flat_map(Port::all).filter(|entry| entry.target == port && entry.is_open) {
             let words = format!(
                 "port {port} of {name} is open to every machine that reaches this host: write `127.0.0.1:{0}:{port}`, or remove it if only services of this file use it",
@@ -235,11 +316,33 @@ impl Object {
 
     /// Whether it is a Redis of a Compose file that keeps its data in the container itself.
     pub(crate) fn has_data_in_container(&self) -> bool {
-        self.json["metadata"]["annotations"][IN_CONTAINER] == "true"
+        self.is_of_compose() && list(&self.json, "/spec/template/spec/volumes").iter().any(|volume| volume["name"] == CONTAINER_LAYER)
     }
-}
 
-/// The first document of a text that Docker Compose wrote.
-fn model(text: &str) -> Value {
-    yaml::documents(text, &Arc::default()).into_iter().next().map_or(json!({}), |document| document.json)
+    /// What a report calls it: `Deployment shop/redis`, or `service redis`.
+    pub(crate) fn subject(&self) -> String {
+        if self.is_of_compose() { format!("service {}", self.name()) } else { self.key().to_string() }
+    }
+
+    fn service_name(&self) -> &str {
+        self.json["metadata"]["labels"][SERVICE].as_str().unwrap_or_default()
+    }
+
+    fn annotation(&self, key: &str) -> Option<&str> {
+        self.json["metadata"]["annotations"][key].as_str()
+    }
+
+    pub(super) fn compose_obstacle(&self) -> Option<(Place, String)> {
+        Some((self.place_of(OBSTACLE), self.annotation(OBSTACLE)?.to_owned()))
+    }
+
+    /// The settings whose value is a stand-in, each with its variable.
+    pub(super) fn unset_settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.annotation(UNSET_SETTINGS).unwrap_or_default().split(',').filter_map(|pair| pair.split_once('='))
+    }
+
+    /// The variables of a service whose stand-ins may be why it crashes.
+    pub(crate) fn unset_variables(&self) -> Option<&str> {
+        self.annotation(UNSET_VARIABLES)
+    }
 }

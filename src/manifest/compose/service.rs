@@ -1,6 +1,6 @@
 //! Makes a Deployment of a service, and a Service for each name by which others reach it; what it cannot carry out it names.
 
-use super::{Project, Remarks, SERVICE, port::Port};
+use super::{Project, Remarks, SERVICE, port::Port, variables::strings_mut};
 use crate::manifest::{
     Object, Place,
     json::{has, list, map, text},
@@ -22,6 +22,7 @@ const READ: &[&str] = &[
     "environment",
     "expose",
     "healthcheck",
+    "hostname",
     "image",
     "mem_limit",
     "ports",
@@ -47,7 +48,6 @@ const HARMLESS: &[&str] = &[
     "develop",
     "env_file",
     "extends",
-    "hostname",
     "init",
     "labels",
     "logging",
@@ -60,6 +60,41 @@ const HARMLESS: &[&str] = &[
     "stdin_open",
     "tty",
 ];
+
+/// The other fields of the specification.
+const IGNORED: &str = "blkio_config cap_add cap_drop cgroup cgroup_parent cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpuset \
+    credential_spec device_cgroup_rules devices dns dns_opt dns_search domainname external_links extra_hosts gpus group_add ipc isolation \
+    label_file links mac_address mem_swappiness memswap_limit models network_mode oom_kill_disable pid pids_limit post_start pre_stop \
+    privileged provider pull_refresh_after read_only runtime security_opt shm_size stop_signal storage_opt sysctls ulimits use_api_socket \
+    userns_mode uts volume_driver volumes_from";
+
+pub(super) fn is_field(name: &str) -> bool {
+    READ.contains(&name) || HARMLESS.contains(&name) || IGNORED.split(' ').any(|field| field == name) || name.starts_with("x-")
+}
+
+/// The names by which other containers reach a service.
+pub(super) fn host_names<'s>(name: &'s str, service: &'s Value) -> impl Iterator<Item = &'s str> {
+    let aliases = map(service, "/networks").values().flat_map(|network| list(network, "/aliases"));
+    [name].into_iter().chain([&service["container_name"], &service["hostname"]].into_iter().chain(aliases).filter_map(Value::as_str))
+}
+
+/// Replaces host names such as `redis_master`, which Kubernetes does not allow, in the commands, variables and files of all services.
+pub(super) fn rename_hosts<'n>(objects: &mut [Object], names: impl Iterator<Item = &'n str>) {
+    let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "_-.$".contains(letter);
+    for name in names.filter(|name| name.contains(['_', '.'])) {
+        let renamed = |word: &str| word.strip_prefix(name).filter(|rest| !rest.starts_with(is_of_name)).map(|rest| allowed(name) + rest);
+        let mut rename = |text: &mut String| {
+            let words = text.split_inclusive(|letter: char| !is_of_name(letter) && letter != '/');
+            *text = words.map(|word| renamed(word).unwrap_or_else(|| word.to_owned())).collect();
+        };
+        for object in objects.iter_mut() {
+            let parts = ["command", "args", "env", "readinessProbe"].map(|field| format!("{CONTAINER}/{field}"));
+            for at in parts.iter().map(String::as_str).chain(["/data"]) {
+                object.json.pointer_mut(at).into_iter().for_each(|part| strings_mut(part, &mut rename));
+            }
+        }
+    }
+}
 
 /// A service in the making.
 pub(super) struct Pod<'p> {
@@ -94,7 +129,8 @@ impl<'p> Pod<'p> {
     /// The objects of a service that has an image, and what is to be said of it.
     pub(super) fn of(project: &'p Project, name: &'p str, service: &'p Value, place: Place) -> (Vec<Object>, Remarks) {
         let labels = json!({ SERVICE: name });
-        let replicas = service["deploy"]["replicas"].as_u64().or(service["scale"].as_u64()).unwrap_or(1);
+        let count = |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok());
+        let replicas = count(&service["deploy"]["replicas"]).or_else(|| count(&service["scale"])).unwrap_or(1);
         let json = json!({
             "apiVersion": "apps/v1", "kind": "Deployment",
             "metadata": { "name": allowed(name), "labels": labels },
@@ -131,7 +167,7 @@ impl<'p> Pod<'p> {
 
     /// Where a field of the service stands, or its entry with that key or text.
     pub(super) fn place(&self, field: &str, holding: &str) -> Place {
-        self.project.written.place(&format!("/services/{}/{field}", self.name), holding)
+        self.project.place(self.name, field, holding)
     }
 
     fn put(&mut self, at: &str, value: Value, field: &str) {
@@ -144,13 +180,9 @@ impl<'p> Pod<'p> {
     }
 
     fn environment(&mut self) {
-        let given = &self.service["environment"];
-        let of_list = given.as_array().into_iter().flatten().filter_map(|entry| entry.as_str()?.split_once('='));
-        let of_list = of_list.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let of_map = given.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        let of_map = of_map.map(|(name, value)| (name.clone(), value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned)));
-        for (name, value) in of_list.chain(of_map).collect::<Vec<_>>() {
-            let place = self.place("environment", &name);
+        for (name, value) in map(self.service, "/environment").iter().filter(|(_, value)| !value.is_null()) {
+            let value = value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
+            let place = self.place("environment", name);
             let variable = json!({ "name": name, "value": literal(&value) });
             append(&mut self.deployment, &format!("{CONTAINER}/env"), variable, &place);
         }
@@ -177,10 +209,14 @@ impl<'p> Pod<'p> {
         let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(10);
         self.put(&format!("{POD}/terminationGracePeriodSeconds"), json!(grace), "stop_grace_period");
         let user = self.service["user"].as_str().map_or_else(|| self.service["user"].to_string(), ToOwned::to_owned);
-        let mut ids = user.split(':').map(str::parse::<u32>);
+        let mut ids = user.split(':').map(|id| match id {
+            "root" => Ok(0),
+            "redis" | "valkey" => Ok(999),
+            number => number.parse::<u32>(),
+        });
         if let Some(Ok(id)) = ids.next() {
             let group = ids.next().and_then(Result::ok);
-            // A new volume belongs to whom the image's directory belongs to.
+            // A folder of the host is taken to belong to this user.
             self.put(
                 &format!("{POD}/securityContext"),
                 json!({ "runAsUser": id, "runAsGroup": group.unwrap_or(0), "fsGroup": group.unwrap_or(id) }),
@@ -238,12 +274,10 @@ impl<'p> Pod<'p> {
             append(&mut self.deployment, &format!("{CONTAINER}/ports"), own, &place);
             ports.push(json!({ "name": name, "port": port.target, "protocol": port.protocol }));
         }
-        let networks = map(self.service, "/networks").values();
-        let aliases = networks.flat_map(|network| list(network, "/aliases")).filter_map(Value::as_str);
         let mut names: Vec<&str> = Vec::new();
-        for name in [self.name].into_iter().chain(self.service["container_name"].as_str()).chain(aliases) {
+        for name in host_names(self.name, self.service) {
             if name != allowed(name) {
-                self.remark("", "", format!("the host name {name} is {} here, since Kubernetes has no such names", allowed(name)));
+                self.remark("", "", format!("the host name {name} is {} here", allowed(name)));
             }
             if names.contains(&name) {
                 continue;
@@ -261,8 +295,7 @@ impl<'p> Pod<'p> {
     fn left(&mut self) {
         let fields = self.service.as_object().into_iter().flatten();
         let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
-        let unknown = |name: &str| !READ.contains(&name) && !HARMLESS.contains(&name) && !name.starts_with("x-");
-        for (field, _) in fields.filter(|(name, value)| is_set(value) && unknown(name)) {
+        for (field, _) in fields.filter(|(name, value)| is_set(value) && IGNORED.split(' ').any(|ignored| ignored == *name)) {
             self.remark(field, "", format!("`{field}` of {} is ignored", self.name));
         }
     }

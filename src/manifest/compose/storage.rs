@@ -1,23 +1,32 @@
 //! What a service finds in its file system: named volumes and folders for data as claims, anonymous volumes, and files with their content.
 
-use super::service::{POD, Pod, allowed, append};
+use super::{
+    STAND_IN_PASSWORD,
+    service::{POD, Pod, allowed, append},
+};
 use crate::{
     manifest::{
         ManifestError, ManifestSet, Object, Place, Roles, files,
         json::{list, map, text},
         pointer,
-        roles::Redis,
+        roles::{Redis, Volume},
     },
     trust,
 };
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeMap,
     fs, io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 const MOUNTS: &str = "/spec/template/spec/containers/0/volumeMounts";
+
+/// The name of the volume that stands for a container's own files, which a restart keeps and a new container lacks.
+pub(crate) const CONTAINER_LAYER: &str = "container-layer";
+/// The name of an anonymous volume that the image declares.
+const OF_IMAGE: &str = "volume-of-image";
 
 /// What a path in a container is kept on.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,15 +69,55 @@ pub(super) fn is_in_memory(model: &Value, service: &Value, path: &str) -> bool {
         })
 }
 
-/// Mounts a volume that is gone with its pod, as an anonymous one is with `down`.
-pub(super) fn anonymous(deployment: &mut Object, target: &str, place: &Place) {
-    put(deployment, json!({ "emptyDir": {} }), json!({ "mountPath": target }), place);
+pub(super) fn named_volumes(service: &Value) -> impl Iterator<Item = String> {
+    list(service, "/volumes").iter().filter_map(|entry| if let (Source::Named(name), ..) = mount(entry) { Some(name) } else { None })
+}
+
+/// Mounts a volume at a data directory that the file does not mount: one that the image declares, or the container's own files.
+pub(super) fn implicit(deployment: &mut Object, target: &str, is_declared: bool, place: &Place) {
+    let name = if is_declared { OF_IMAGE } else { CONTAINER_LAYER };
+    put(deployment, json!({ "name": name, "emptyDir": {} }), json!({ "mountPath": target }), place);
+}
+
+/// The set with the volumes that pulled images declare, by image, instead of those that their tags suggest.
+pub(crate) fn with_image_volumes(set: &ManifestSet, declared: &BTreeMap<String, Vec<PathBuf>>) -> ManifestSet {
+    let mut set = set.clone();
+    for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
+        let Some(volumes) = service.str_at(&format!("{POD}/containers/0/image")).and_then(|image| declared.get(image)) else { continue };
+        let is_implicit = |entry: &Value| entry["name"] == OF_IMAGE || entry["name"] == CONTAINER_LAYER;
+        let find = |list: &str| service.items_at(list).find(|(_, entry)| is_implicit(entry)).map(|(at, _)| at);
+        let Some((mount, volume)) = find(MOUNTS).zip(find(&format!("{POD}/volumes"))) else { continue };
+        let directory = Path::new(text(&service.json, &format!("{mount}/mountPath")));
+        let name = if volumes.iter().any(|volume| directory.starts_with(volume)) { OF_IMAGE } else { CONTAINER_LAYER };
+        for at in [mount, volume] {
+            pointer::set(&mut service.json, &format!("{at}/name"), name.into());
+        }
+    }
+    set
+}
+
+/// Docker gives a new named volume the owner and mode of the image's directory. That matters if `user` replaces the image's own.
+pub(super) fn give_owner_of_image(deployment: &mut Object, redis: &Redis) {
+    let context = format!("{POD}/securityContext");
+    let is_named = matches!(&redis.data.volume, Volume::Claim { name, .. } if !name.starts_with("folder-"));
+    if !is_named || deployment.at(&format!("{context}/runAsUser")).is_none_or(|user| *user == 0) {
+        return;
+    }
+    let script = r#"[ -n "$(ls -A /new)" ] || { [ -d "$0" ] || set -- /; chown "$(stat -c %u:%g "${1:-$0}")" /new; chmod "$(stat -c %a "${1:-$0}")" /new; }"#;
+    let copy = json!({
+        "name": "new-volume", "image": deployment.at(&format!("{}/image", redis.server.id.pointer)), "securityContext": { "runAsUser": 0 },
+        "command": ["sh", "-c", script, redis.data.mount_path],
+        "volumeMounts": [{ "name": deployment.at(&format!("{}/name", redis.data.mount)), "mountPath": "/new" }],
+    });
+    append(deployment, &format!("{POD}/initContainers"), copy, &redis.data.place);
+    pointer::remove(&mut deployment.json, &format!("{context}/fsGroup"));
 }
 
 fn put(deployment: &mut Object, mut volume: Value, mut mount: Value, place: &Place) {
-    let name = format!("volume-{}", list(&deployment.json, &format!("{POD}/volumes")).len());
-    volume["name"] = json!(name);
-    mount["name"] = json!(name);
+    if volume["name"].is_null() {
+        volume["name"] = json!(format!("volume-{}", list(&deployment.json, &format!("{POD}/volumes")).len()));
+    }
+    mount["name"] = volume["name"].clone();
     append(deployment, &format!("{POD}/volumes"), volume, place);
     append(deployment, MOUNTS, mount, place);
 }
@@ -147,12 +196,13 @@ impl Pod<'_> {
             let (source, target, read_only) = mount(entry);
             let place = self.place("volumes", &target);
             match source {
-                Source::Anonymous => anonymous(&mut self.deployment, &target, &place),
+                // It is gone with its pod, as an anonymous volume is with `down`.
+                Source::Anonymous => put(&mut self.deployment, json!({ "emptyDir": {} }), json!({ "mountPath": target }), &place),
                 // The container's own file system is new at each start, as memory is.
                 Source::Memory => {}
                 Source::Named(name) if is_tmpfs(&self.project.model, &name) => {}
                 Source::Named(name) => {
-                    self.claim(&self.project.written.volume_name(&name), &self.project.volume(&name), &target, read_only, &place);
+                    self.claim(&self.project.volume_name(&name), &self.project.volume(&name), &target, read_only, &place);
                 }
                 Source::Path(path) => {
                     let path = self.project.path(&path);
@@ -176,9 +226,25 @@ impl Pod<'_> {
                 let target = entry["target"].as_str().unwrap_or(name);
                 let target = if target.starts_with('/') { target.to_owned() } else { format!("{folder}/{target}") };
                 let place = self.place(field, name);
-                match self.project.model[field][name]["file"].as_str() {
-                    Some(path) => self.files(kind, &self.project.path(path), &target, true, &place),
-                    None => self.remarks.push((place, format!("{name} is no file, and {} does not get it", self.name))),
+                let definition = &self.project.model[field][name];
+                match (definition["file"].as_str().map(|path| self.project.path(path)), definition["content"].as_str()) {
+                    (Some(path), _) if path.exists() => self.files(kind, &path, &target, true, &place),
+                    (_, Some(text)) => {
+                        let written = self.project.written.place(&format!("/{field}/{name}/content"), "");
+                        self.mount_texts(
+                            kind,
+                            (vec![(Place { column: 0, ..written }, text.to_owned())], 0o444),
+                            Some(name),
+                            &target,
+                            true,
+                            &place,
+                        );
+                    }
+                    _ if kind == "Secret" => {
+                        self.mount_texts(kind, (vec![(place.clone(), STAND_IN_PASSWORD.into())], 0o444), Some(name), &target, true, &place);
+                        self.remarks.push((place, format!("a stand-in replaces the secret {name}, which is in no file")));
+                    }
+                    _ => self.remarks.push((place, format!("{name} is no file, and {} does not get it", self.name))),
                 }
             }
         }
@@ -199,6 +265,21 @@ impl Pod<'_> {
             Ok(read) => read,
             Err(error) => return self.remarks.push((place.clone(), format!("{} does not get {target}: {error}", self.name))),
         };
+        let single = files.first().filter(|(file, _)| file == path).map(|(file, _)| key(file));
+        let texts = files.into_iter().map(|(file, text)| (Place::of_file(file), text)).collect();
+        self.mount_texts(kind, (texts, mode), single.as_deref(), target, read_only, place);
+    }
+
+    /// Mounts texts with this mode as the files of a folder, or as a single file with that key.
+    fn mount_texts(
+        &mut self,
+        kind: &str,
+        (texts, mode): (Vec<(Place, String)>, u32),
+        single: Option<&str>,
+        target: &str,
+        read_only: bool,
+        place: &Place,
+    ) {
         let name = allowed(&format!("{}-{target}", self.name));
         let (field, volume) = match kind {
             "Secret" => ("stringData", json!({ "secret": { "secretName": name, "defaultMode": mode } })),
@@ -206,18 +287,16 @@ impl Pod<'_> {
         };
         let json = json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name }, field: {} });
         let mut object = Object::made(json, place.clone());
-        for (file, text) in &files {
-            let at = pointer::join(&format!("/{field}"), &key(file));
+        for (written, text) in texts {
+            let at = pointer::join(&format!("/{field}"), &single.map_or_else(|| key(&written.file), str::to_owned));
             pointer::set(&mut object.json, &at, json!(text));
-            object.places.insert(at, Place::of_file(file));
+            object.places.insert(at, written);
         }
         self.others.push(object);
-        match files.first().filter(|(file, _)| file == path) {
+        match single {
             // It keeps what it learns in its configuration, and does not start where it cannot.
-            Some((file, _)) if !read_only && self.service["command"].to_string().contains("sentinel") => {
-                self.copy(volume, &key(file), target, place);
-            }
-            Some((file, _)) => put(&mut self.deployment, volume, json!({ "mountPath": target, "subPath": key(file) }), place),
+            Some(key) if !read_only && self.service["command"].to_string().contains("sentinel") => self.copy(volume, key, target, place),
+            Some(key) => put(&mut self.deployment, volume, json!({ "mountPath": target, "subPath": key }), place),
             None => put(&mut self.deployment, volume, json!({ "mountPath": target, "readOnly": read_only }), place),
         }
     }

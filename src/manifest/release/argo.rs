@@ -1,7 +1,7 @@
 //! Reads an Argo CD `Application`.
 
 use super::{
-    Declared, Installs, Release, Remote, Source, repository,
+    Declared, Folder, Installs, Release, Remote, Source, repository,
     values::{self, RENDER_IT, Set, Values},
 };
 use crate::manifest::{
@@ -29,6 +29,18 @@ fn in_tree(application: &Object, name: &str) -> Result<PathBuf, String> {
     values::admitted(path.ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?)
 }
 
+/// Refuses the source that `$reference` names, unless it can be this tree.
+fn check_reference(application: &Object, reference: &str, source: &Value) -> Result<(), String> {
+    let referred = list(&application.json, "/spec/sources").iter().find(|other| other["ref"] == reference);
+    let referred = referred.ok_or_else(|| format!("no source has `ref: {reference}`; add it"))?;
+    let repository =
+        |source: &Value| text(source, "/repoURL").trim_end_matches('/').trim_end_matches(".git").rsplit('/').next().map(str::to_owned);
+    if has(source, "/path") && repository(source) != repository(referred) {
+        return Err(format!("its chart and its values are in different repositories; {RENDER_IT}"));
+    }
+    repository::check_revision(text(referred, "/targetRevision"))
+}
+
 fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, String> {
     if let Some(field) = ["/plugin", "/kustomize", "/helm/fileParameters"].into_iter().find(|field| has(source, field)) {
         return Err(format!("its field {} is not applied here; {RENDER_IT}", &field[1..]));
@@ -47,7 +59,7 @@ fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, 
                 return Err(format!("{} is not applied here; {RENDER_IT}", path.join(file).display()));
             }
             if !path.join("Chart.yaml").is_file() {
-                return Ok(Installs::Manifests(path, namespace));
+                return Ok(Installs::Manifests(Folder { path, namespace, directory: Some(source["directory"].clone()), moves_all: false }));
             }
             Source::Local(path)
         }
@@ -58,7 +70,10 @@ fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, 
             _ if name.contains("://") || name.contains('*') => {
                 return Err(format!("a values file is encrypted, remote or a pattern; {RENDER_IT}"));
             }
-            (Some((_, name)), _) => in_tree(application, name),
+            (Some((reference, name)), _) => {
+                check_reference(application, reference, source)?;
+                in_tree(application, name)
+            }
             (None, Source::Local(_)) if name.starts_with('/') => in_tree(application, name),
             (None, Source::Local(chart)) => values::admitted(chart.join(name)),
             (None, Source::Remote(_)) => {
@@ -74,5 +89,5 @@ fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, 
     values.extend(values::inline(application, &format!("{at}/helm/{field}"))?);
     let set = application.items_at(&format!("{at}/helm/parameters")).map(|(at, _)| Set::of_entry(application, &at)).collect();
     let name = Some(helm["releaseName"].as_str().unwrap_or(application.name()).to_owned());
-    Ok(Installs::Chart(Release { name, namespace, source: chart, values, set }))
+    Ok(Installs::Chart(Release { name, namespace, values, set, is_templated: true, ..Release::of(chart) }))
 }

@@ -35,6 +35,8 @@ pub(super) struct Chart {
     subcharts: Vec<Chart>,
     /// The folder or archive; `None` for a subchart that is within its parent.
     path: Option<PathBuf>,
+    /// Helm must not see its `values.yaml`.
+    is_without_defaults: bool,
 }
 
 /// The dependencies of a `Chart.yaml` that are folders.
@@ -138,7 +140,14 @@ impl Chart {
         let subcharts = below.into_iter().map(|(name, files)| Self::of_files(files, &shown.join(name), depth + 1));
         let about = files.get(Path::new("Chart.yaml")).ok_or_else(|| io::Error::other("it has no Chart.yaml"))?;
         let about = yaml::embedded(&String::from_utf8_lossy(about)).unwrap_or_default();
-        Ok(Self { shown: shown.to_owned(), about, subcharts: subcharts.collect::<io::Result<_>>()?, files, path: None })
+        Ok(Self {
+            shown: shown.to_owned(),
+            about,
+            subcharts: subcharts.collect::<io::Result<_>>()?,
+            files,
+            path: None,
+            is_without_defaults: false,
+        })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -169,10 +178,17 @@ impl Chart {
             .or_else(|| self.subcharts.iter().find_map(|chart| chart.text_at(shown)))
     }
 
-    pub(super) fn values(&self, name: &Path) -> Result<Object, String> {
-        let missing = || format!("the chart {} has no file {}", self.name(), name.display());
-        let (place, text) = self.file(&files::normal(name)).ok_or_else(missing)?;
+    pub(super) fn required_file(&self, name: &Path) -> Result<(Place, String), String> {
+        self.file(&files::normal(name)).ok_or_else(|| format!("the chart {} has no file {}", self.name(), name.display()))
+    }
+
+    fn values(&self, name: &Path) -> Result<Object, String> {
+        let (place, text) = self.required_file(name)?;
         values::parse(&text, &place)
+    }
+
+    pub(super) fn drop_defaults(&mut self) {
+        self.is_without_defaults = self.files.remove(Path::new("values.yaml")).is_some();
     }
 
     /// The default values, those of subcharts first, each with the pointer below which they apply.
@@ -183,25 +199,33 @@ impl Chart {
         below.chain(self.values(Path::new("values.yaml")).ok().map(|values| (String::new(), values))).collect()
     }
 
-    /// Whether a template may make up random values.
-    pub(super) fn is_random(&self) -> bool {
-        let has_call = |content: &Vec<u8>| ["rand", "uuidv4"].iter().any(|call| String::from_utf8_lossy(content).contains(call));
-        self.files.values().any(has_call) || self.subcharts.iter().any(Self::is_random)
+    /// Whether one of its files, or of a subchart's, has one of these words.
+    pub(super) fn mentions(&self, words: &[&str]) -> bool {
+        let has_one = |content: &Vec<u8>| words.iter().any(|word| String::from_utf8_lossy(content).contains(word));
+        self.files.values().any(has_one) || self.subcharts.iter().any(|chart| chart.mentions(words))
     }
 
-    /// The path for Helm. A chart with fetched dependencies is laid out in `scratch`, as links.
+    /// The path for Helm. A chart with fetched dependencies or without its defaults is laid out in `scratch`, as links.
     pub(super) fn lay_out(&self, scratch: &Path) -> io::Result<PathBuf> {
-        let own = std::path::absolute(Path::new(".").join(self.path.as_ref().unwrap_or(&self.shown)))?;
+        let mut own = std::path::absolute(Path::new(".").join(self.path.as_ref().unwrap_or(&self.shown)))?;
         let fetched: Vec<&Self> = self.subcharts.iter().filter(|chart| chart.path.is_some()).collect();
-        if fetched.is_empty() {
+        if fetched.is_empty() && !self.is_without_defaults {
             return Ok(own);
+        }
+        if own.is_file() {
+            let unpacked = scratch.join("unpacked");
+            tar::Archive::new(GzDecoder::new(fs::File::open(&own)?).take(MAX_BYTES)).unpack(&unpacked)?;
+            own = fs::read_dir(unpacked)?.next().ok_or_else(|| io::Error::other("the chart is empty"))??.path();
         }
         let copy = scratch.join("chart");
         fs::create_dir_all(copy.join("charts"))?;
         for folder in ["", "charts"].into_iter().filter(|folder| own.join(folder).is_dir()) {
             for entry in fs::read_dir(own.join(folder))? {
                 let name = Path::new(folder).join(entry?.file_name());
-                if name != Path::new("charts") && name != Path::new(".git") {
+                if name != Path::new("charts")
+                    && name != Path::new(".git")
+                    && !(self.is_without_defaults && name == Path::new("values.yaml"))
+                {
                     symlink(own.join(&name), copy.join(&name))?;
                 }
             }

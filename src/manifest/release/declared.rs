@@ -6,7 +6,7 @@ use super::{
 };
 use crate::manifest::{
     Object, Place,
-    concern::{below_redis, has_redis_below, mentions_redis},
+    concern::{below_redis, leads_to_redis, mentions_redis},
     files, json,
     sources::of_chart,
 };
@@ -40,8 +40,19 @@ pub(in crate::manifest) struct Declared {
 #[derive(Debug)]
 pub(in crate::manifest) enum Installs {
     Chart(Release),
-    /// A folder or kustomization, with the namespace for objects that have none.
-    Manifests(PathBuf, Option<String>),
+    Manifests(Folder),
+}
+
+/// A folder or kustomization that Flux or Argo CD applies.
+#[derive(Debug)]
+pub(in crate::manifest) struct Folder {
+    pub(in crate::manifest) path: PathBuf,
+    /// For objects that have none.
+    pub(in crate::manifest) namespace: Option<String>,
+    /// The namespace replaces that of the others too.
+    pub(super) moves_all: bool,
+    /// For Argo CD: which files of a plain folder it applies.
+    pub(in crate::manifest) directory: Option<serde_json::Value>,
 }
 
 /// Whether a text may hold a declaration. It is quicker than parsing.
@@ -69,6 +80,11 @@ impl Declared {
         let part = object.at(at).cloned().unwrap_or_default();
         let fields = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"].map(|field| format!("{at}{field}"));
         let chart = fields.iter().find(|field| object.str_at(field).is_some());
+        let folders =
+            chart.into_iter().filter(|field| !field.ends_with("/name")).cloned().chain([format!("{at}/template/spec/source/path")]);
+        let mut folders = folders
+            .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?))
+            .filter(|path| crate::trust::is_inside(path));
         let is_remote_redis =
             matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
         Self {
@@ -77,10 +93,7 @@ impl Declared {
             place: object.place_of(chart.map_or(at, String::as_str)),
             suggests_redis: mentions_redis(name)
                 || is_remote_redis
-                || installs.is_err()
-                    && chart
-                        .and_then(|field| repository::path(&object.place.file, object.str_at(field)?))
-                        .is_some_and(|path| path.join("Chart.yaml").is_file() && has_redis_below(&path))
+                || installs.is_err() && folders.any(|path| leads_to_redis(&path))
                 || chart.is_some_and(|field| mentions_redis(json::text(&object.json, field)))
                 || !below_redis(&part).is_empty(),
             written: part.to_string(),
@@ -98,7 +111,7 @@ impl Declared {
     pub(in crate::manifest) fn paths(&self) -> Vec<PathBuf> {
         match &self.installs {
             Ok(Installs::Chart(release)) => release.paths().collect(),
-            Ok(Installs::Manifests(path, _)) => vec![path.clone()],
+            Ok(Installs::Manifests(folder)) => vec![folder.path.clone()],
             Err(_) => Vec::new(),
         }
     }
@@ -133,7 +146,7 @@ impl Declared {
                     .filter(|path| is_read(path) && !self.referred.contains(path))
                     .for_each(|path| add_files(&mut hash, path));
             }
-            Ok(Installs::Manifests(_, namespace)) => text.extend(namespace.clone()),
+            Ok(Installs::Manifests(folder)) => text.extend(folder.namespace.clone()),
             Err(_) => self.referred.iter().filter(|path| **path != *self.place.file).for_each(|path| add_files(&mut hash, path)),
         }
         let is_named =

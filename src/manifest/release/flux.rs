@@ -1,12 +1,13 @@
 //! Reads a Flux `HelmRelease`.
 
 use super::{
-    Declared, Installs, Release, Remote, Source, repository,
+    Declared, Folder, Installs, Release, Remote, Source, repository,
     values::{self, RENDER_IT, Set, Values},
 };
 use crate::manifest::{
     Object,
-    concern::{has_redis_below, mentions_redis},
+    concern::{leads_to_redis, mentions_redis},
+    files,
     json::{self, list, text},
     pointer,
 };
@@ -27,18 +28,29 @@ pub(super) fn read(release: &Object, set: &[Object]) -> Declared {
     declared
 }
 
-/// A Flux `Kustomization` whose patches or variables may change what a Redis keeps. They are not applied here.
+/// A Flux `Kustomization` with a path in this tree. Its patches and variables are not applied, so it is untested if they may change what a
+/// Redis keeps.
 pub(super) fn read_kustomization(kustomization: &Object) -> Option<Declared> {
     let spec = &kustomization.json["spec"];
     let changes = format!("{}{}", spec["patches"], spec["postBuild"]["substitute"]).to_lowercase();
-    let has_redis = || repository::path(&kustomization.place.file, text(spec, "/path")).is_some_and(|path| has_redis_below(&path));
+    let path = repository::path(&kustomization.place.file, text(spec, "/path"));
     let is_about_data = ["persist", "append", "volume", "storage"].iter().any(|word| changes.contains(word));
-    let is_relevant = is_about_data && (mentions_redis(&changes) || has_redis());
-    let reason = "its patches and variables are not applied here; test the output of `flux build kustomization`".to_owned();
-    let mut declared =
-        is_relevant.then(|| Declared::new(kustomization.kind(), kustomization.name(), kustomization, "/spec", Err(reason)))?;
-    declared.suggests_redis = true;
-    Some(declared)
+    let declared = |installs| Declared::new(kustomization.kind(), kustomization.name(), kustomization, "/spec", installs);
+    let components =
+        list(spec, "/components").iter().filter_map(Value::as_str).filter_map(|way| Some(files::normal(&path.as_ref()?.join(way))));
+    let components: Vec<_> = components.filter(|component| crate::trust::is_inside(component)).collect();
+    let renames = ["namePrefix", "nameSuffix"].iter().any(|field| !spec[field].is_null());
+    let may_change = is_about_data || renames || !components.is_empty() || mentions_redis(&spec["images"].to_string());
+    if is_about_data && mentions_redis(&changes) || may_change && path.iter().chain(&components).any(|path| leads_to_redis(path)) {
+        let reason = "its patches, components, images, name changes and variables are not applied here; test the output of `flux build kustomization`";
+        let mut declared = declared(Err(reason.into()));
+        declared.referred.extend(components);
+        declared.suggests_redis = true;
+        return Some(declared);
+    }
+    let path = values::admitted(path.filter(|_| matches!(text(spec, "/sourceRef/kind"), "GitRepository" | ""))?);
+    let namespace = spec["targetNamespace"].as_str().map(str::to_owned);
+    Some(declared(path.map(|path| Installs::Manifests(Folder { path, namespace, directory: None, moves_all: true }))))
 }
 
 impl Reader<'_> {
@@ -80,12 +92,17 @@ impl Reader<'_> {
     fn chart(&mut self, spec: &Value) -> Result<Release, String> {
         let (name, reference) = (text(spec, "/chart"), &spec["sourceRef"]);
         let files = list(spec, "/valuesFiles").iter().filter_map(Value::as_str);
+        let replaces_defaults = files.clone().next().is_some();
         if reference["kind"] == "HelmRepository" {
             let found = self.required(reference)?;
             let version = spec["version"].as_str().unwrap_or_default().into();
             let (repository, plain_http) = (text(&found.json, "/spec/url").into(), found.json["spec"]["insecure"] == true);
             let source = Source::Remote(Remote { repository, name: name.into(), version, plain_http });
-            return Ok(Release { values: files.map(|file| Values::OfChart(file.into())).collect(), ..Release::of(source) });
+            return Ok(Release {
+                values: files.map(|file| Values::OfChart(file.into())).collect(),
+                replaces_defaults,
+                ..Release::of(source)
+            });
         } else if reference["kind"] != "GitRepository" {
             return Err(format!("its chart has no HelmRepository, OCIRepository or GitRepository as its source; {RENDER_IT}"));
         }
@@ -97,7 +114,7 @@ impl Reader<'_> {
             values::admitted(path.ok_or_else(|| format!("{name} is not in this repository; test the chart where it is"))?)
         };
         let values = files.map(|file| in_tree(file).map(Values::File)).collect::<Result<_, _>>()?;
-        Ok(Release { values, ..Release::of(Source::Local(in_tree(name)?)) })
+        Ok(Release { values, replaces_defaults, ..Release::of(Source::Local(in_tree(name)?)) })
     }
 
     fn values_from(&mut self, reference: &Value, release: &mut Release) -> Result<(), String> {

@@ -19,7 +19,10 @@ use std::{
 
 const REMEDY: &str = "run `helmfile template` and test the output";
 /// Fields of a release that change its objects and that only helmfile can evaluate.
-const UNSUPPORTED: [&str; 9] = [
+const UNSUPPORTED: [&str; 12] = [
+    "postRenderer",
+    "dependencies",
+    "forceNamespace",
     "secrets",
     "inherit",
     "condition",
@@ -61,7 +64,9 @@ pub(super) fn read(file: &Path) -> Vec<Declared> {
 }
 
 fn release(document: &Object, at: &str, entry: &Value, repositories: &[&Value]) -> Result<Release, String> {
-    if let Some(field) = UNSUPPORTED.iter().find(|field| has(entry, &format!("/{field}"))) {
+    if let Some(field) =
+        UNSUPPORTED.iter().find(|field| has(entry, &format!("/{field}")) || has(&document.json, &format!("/helmDefaults/{field}")))
+    {
         return Err(format!("its field {field} is not applied here; {REMEDY}"));
     }
     let beside = |name: &str| values::admitted(files::normal(&document.place.file.with_file_name(name)));
@@ -86,5 +91,5 @@ fn release(document: &Object, at: &str, entry: &Value, repositories: &[&Value]) 
     }
     let set = document.items_at(&format!("{at}/set")).map(|(at, _)| Set::of_entry(document, &at)).collect();
     let [name, namespace] = ["name", "namespace"].map(|field| entry[field].as_str().map(str::to_owned));
-    Ok(Release { name, namespace, source, values: all, set })
+    Ok(Release { name, namespace, values: all, set, ..Release::of(source) })
 }

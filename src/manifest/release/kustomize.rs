@@ -34,7 +34,7 @@ fn release(Kustomization { folder, object }: &Kustomization, at: &str, entry: &V
     };
     let mut all = [file(&entry["valuesFile"]).transpose()?, values::inline(object, &format!("{at}/valuesInline"))?];
     match text(entry, "/valuesMerge") {
-        "merge" => all.reverse(),
+        "merge" => all = [all[1].take(), all[0].take().or_else(|| Some(Values::OfChart("values.yaml".into())))],
         "replace" if all[1].is_some() => all[0] = None,
         _ => {}
     }
@@ -43,6 +43,7 @@ fn release(Kustomization { folder, object }: &Kustomization, at: &str, entry: &V
         name: Some(entry["releaseName"].as_str().unwrap_or("release-name").into()),
         namespace: entry["namespace"].as_str().or(object.str_at("/namespace")).map(str::to_owned),
         values: all.into_iter().flatten().map(Ok).chain(more).collect::<Result<_, _>>()?,
+        is_templated: true,
         ..Release::of(source)
     })
 }

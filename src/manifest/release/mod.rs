@@ -15,7 +15,7 @@ mod values;
 
 use super::{Place, files, yaml};
 pub(crate) use decider::addressed;
-pub(super) use declared::{Declared, Installs, declared, may_declare};
+pub(super) use declared::{Declared, Folder, Installs, declared, may_declare};
 pub(super) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use install::Releases;
 pub(super) use kustomize::read as of_kustomization;
@@ -63,6 +63,15 @@ impl ChartOptions {
         !Self::current().values.is_empty()
     }
 
+    /// Whether `--with` names any.
+    pub(super) fn has_other_files() -> bool {
+        !Self::current().with.is_empty()
+    }
+
+    pub(super) fn selects_releases() -> bool {
+        !Self::current().only.is_empty()
+    }
+
     fn current() -> Self {
         OPTIONS.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
     }
@@ -84,6 +93,10 @@ pub(super) struct Release {
     values: Vec<Values>,
     /// They override all `values`.
     set: Vec<Set>,
+    /// The first of `values` take the place of the chart's `values.yaml`.
+    replaces_defaults: bool,
+    /// Its tool applies what `helm template` prints, so an installation and an upgrade are alike.
+    is_templated: bool,
 }
 
 /// Where a chart is.
@@ -134,7 +147,7 @@ pub(super) fn chart_of_values(file: &Path) -> Option<&Path> {
 
 impl Release {
     fn of(source: Source) -> Self {
-        Self { name: None, namespace: None, source, values: Vec::new(), set: Vec::new() }
+        Self { name: None, namespace: None, source, values: Vec::new(), set: Vec::new(), replaces_defaults: false, is_templated: false }
     }
 
     /// The release of a chart that no file declares.

@@ -72,7 +72,9 @@ fn generated(kustomization: &Object) -> Vec<Object> {
 }
 
 fn files_at(path: &Path) -> Vec<PathBuf> {
-    let tree = files::walk_into(&Path::new(".").join(path), |name| !is_of_tools(name) && name != "node_modules");
+    let tree = files::walk_into(&Path::new(".").join(path), |path, is_folder| {
+        !is_folder || !path.file_name().is_some_and(|name| is_of_tools(&name.to_string_lossy()) || name == "node_modules")
+    });
     tree.map_or_else(|_| vec![path.to_owned()], |tree| tree.files)
 }
 

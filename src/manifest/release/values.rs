@@ -73,15 +73,19 @@ pub(super) fn inline(object: &Object, at: &str) -> Result<Option<Values>, String
     })))
 }
 
-/// The values in a text that begins below the line of `above`.
+/// The first document of a text that begins below the line of `above`.
 pub(super) fn parse(text: &str, above: &Place) -> Result<Object, String> {
+    Ok(documents(text, above)?.into_iter().next().unwrap_or_else(|| Object::made(Value::Null, above.clone())))
+}
+
+/// All of its documents.
+pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String> {
     let not_yaml = |error: YamlError| format!("{}: {}", Place { line: above.line + error.place.line, ..error.place }, error.words);
-    let (documents, _) = yaml::read(text, &above.file).map_err(not_yaml)?;
-    let mut object = documents.into_iter().next().unwrap_or_else(|| Object::made(Value::Null, above.clone()));
-    for place in object.places.values_mut().chain([&mut object.place]).filter(|_| above.line > 0) {
+    let (mut documents, _) = yaml::read(text, &above.file).map_err(not_yaml)?;
+    for place in documents.iter_mut().flat_map(|object| object.places.values_mut().chain([&mut object.place])).filter(|_| above.line > 0) {
         (place.line, place.column) = (place.line + above.line, 0);
     }
-    Ok(object)
+    Ok(documents)
 }
 
 pub(super) fn read(file: &Path) -> Result<Object, String> {

@@ -1,6 +1,6 @@
 //! Redis's configuration: files with what they include, then arguments, the later line winning.
 
-use super::script::{CLOSE, OPEN, is_open, shown};
+use super::script::{CLOSE, OPEN, is_open, shown, unknown};
 use crate::manifest::Place;
 use std::collections::BTreeMap;
 
@@ -104,6 +104,11 @@ impl Config {
         later.next().map(|(_, unknown)| unknown.clone())
     }
 
+    /// Whether it has a line that may set anything.
+    pub(crate) fn has_unknown_lines(&self) -> bool {
+        !self.anything.is_empty()
+    }
+
     /// The settings of one config or ACL file, without what it includes.
     pub(crate) fn of_text(text: &str) -> Self {
         let mut config = Self::default();
@@ -146,10 +151,15 @@ impl Config {
                 self.include(values.first().map(String::as_str).unwrap_or_default(), &place, depth, open);
                 continue;
             }
-            if is_open(&name) {
+            if is_open(&name) || !argument && name.starts_with("${") {
                 self.doubt(format!("its configuration has a line {:?}, which only the running container knows", shown(line_text)), place);
                 continue;
             }
+            // Redis fills in no variable, so a deployment tool must. In a password the same letters may be meant as they are.
+            let is_template =
+                |value: &str| !argument && value.contains("${") && !name.ends_with("pass") && !name.ends_with("auth") && name != "sentinel";
+            let values: Vec<String> =
+                values.into_iter().map(|value| if is_template(&value) { value.replacen('$', &unknown(""), 1) } else { value }).collect();
             self.add(&name, &values, place);
         }
     }

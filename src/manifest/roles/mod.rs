@@ -6,6 +6,7 @@ mod clients;
 mod conf;
 mod data;
 mod disk;
+mod entrypoint;
 mod environment;
 mod mounted;
 mod program;

@@ -3,6 +3,7 @@
 use super::{
     Unknown,
     disk::{Disk, Written},
+    entrypoint::{self, Entered},
     environment::{self, Variable},
     mounted::File,
     script::{Launch, Reader, Word, unknown},
@@ -29,9 +30,12 @@ pub(super) struct Start {
     pub(super) hidden: Option<Unknown>,
     /// A way through its script makes it a replica.
     pub(super) may_follow: bool,
+    /// Its image makes settings of its own.
+    pub(super) is_configured_by_image: bool,
 }
 
-/// Whether a container's image is Redis or one of its forks: by the last part of its name, or by a word of that name and a port.
+/// Whether a container's image is Redis or one of its forks: by the last part of its name, or by two of these: a word in the name of the
+/// image or the container, the port, and an option of Redis.
 fn is_redis_image(container: &Container<'_>) -> bool {
     const NAMES: &[&str] = &[
         "redis",
@@ -46,13 +50,18 @@ fn is_redis_image(container: &Container<'_>) -> bool {
         "redict",
     ];
     const OTHERS: &[&str] = &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
+    const OPTIONS: &[&str] = &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
     let image = container.image();
-    let words: Vec<&str> = image.base().split(['-', '_']).collect();
-    let is_named =
-        ["redis", "valkey", "keydb"].iter().any(|name| words.contains(name)) && !OTHERS.iter().any(|other| words.contains(other));
-    NAMES.contains(&image.base())
-        || is_sentinel_image(image.base())
-        || (is_named && container.ports().iter().any(|port| [6379, 26379].contains(port)))
+    let words: Vec<&str> = [image.base(), container.name()].into_iter().flat_map(|name| name.split(['-', '_'])).collect();
+    let is_other = OTHERS.iter().any(|other| words.contains(other)) || image.is_relay() || image.is_other_server();
+    let signs = [
+        ["redis", "valkey", "keydb"].iter().any(|name| words.contains(name)),
+        container.ports().iter().any(|port| [6379, 26379].contains(port)),
+        container
+            .items("args")
+            .any(|(_, word)| word.as_str().and_then(|word| word.split(' ').next()).is_some_and(|word| OPTIONS.contains(&word))),
+    ];
+    NAMES.contains(&image.base()) || is_sentinel_image(image.base()) || !is_other && signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
 /// Whether a container that starts what its image says is a Sentinel.
@@ -68,7 +77,7 @@ fn is_sentinel_image(base: &str) -> bool {
 /// Whether the image may set variables of its own that a script asks for: that of the official ones is known, and sets none that matter.
 pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     let image = container.image();
-    !matches!(image.repository.as_str(), "library/redis" | "docker/library/redis" | "valkey/valkey" | "library/busybox" | "library/alpine")
+    !image.is_official() && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
 }
 
 /// Reads what the container starts. `environment` and `files` are those of the container, `written` is what earlier ones wrote.
@@ -89,15 +98,10 @@ pub(super) fn start(
         let words = container.items(field).filter_map(|(at, word)| Some((word.as_str()?, at)));
         words.map(|(word, at)| (expand(word, &|name| known.get(name).cloned()), owner.place_of(&at))).collect()
     };
-    let command = fields("command");
-    let by_image = command.is_empty();
     let is_redis = is_redis_image(container);
-    let mut words: Vec<Word> = command.into_iter().chain(fields("args")).collect();
-    // The entrypoint of the official image puts the server's name before options and configuration files.
-    if by_image && is_redis && words.first().is_none_or(|(first, _)| first.starts_with('-') || first.ends_with(".conf")) {
-        let server = if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" };
-        words.insert(0, (server.to_owned(), owner.place_of(&container.pointer)));
-    }
+    let server = is_redis.then(|| if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" });
+    let Entered { words, configures: is_configured_by_image } =
+        entrypoint::enter(container, [fields("command"), fields("args")].concat(), server, environment, files);
     // A container has it whatever its manifests say; a word of theirs cannot name it.
     known.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
     let mut reader = Reader::new(Disk { container, mounted: files, written }, known, image_sets_variables(container));
@@ -114,7 +118,14 @@ pub(super) fn start(
         Some(server) => {
             let choice =
                 || Unknown { why: "its start script can start the server in more than one way".to_owned(), place: server.place.clone() };
-            Start { runs: server.runs, hidden: hidden.or_else(|| several.then(choice)), server: Some(server), commands, may_follow }
+            Start {
+                runs: server.runs,
+                hidden: hidden.or_else(|| several.then(choice)),
+                server: Some(server),
+                commands,
+                may_follow,
+                is_configured_by_image,
+            }
         }
         None => {
             let is_asked_for = is_redis || container.ports().iter().any(|port| [6379, 26379].contains(port));
@@ -123,7 +134,7 @@ pub(super) fn start(
                 (true, true) => Runs::Sentinel,
                 (true, false) => Runs::Redis,
             };
-            Start { runs, server: None, commands, hidden, may_follow }
+            Start { runs, server: None, commands, hidden, may_follow, is_configured_by_image }
         }
     }
 }

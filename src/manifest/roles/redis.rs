@@ -3,17 +3,19 @@
 use super::{
     Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around, conf, data,
     disk::Disk,
-    environment, mounted,
-    script::{is_open, shown},
+    entrypoint, environment, mounted,
+    script::{is_open, shown, unknown},
 };
-use crate::manifest::{Index, ManifestSet, ObjectKey, Place, Workload};
+use crate::manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload};
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
 fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     let mut config = Config::default();
     let open = |path: &str| disk.open(path);
-    bitnami(seen, &mut config);
+    if seen.start.is_configured_by_image {
+        entrypoint::configure(&seen.environment, disk, &mut config);
+    }
     let Some(server) = &seen.start.server else { return config };
     let mut arguments = server.arguments.as_slice();
     // The first word is a file, unless it is an option; a dash is what it is given on its standard input.
@@ -30,31 +32,11 @@ fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     for (line, place) in conf::lines_of(arguments) {
         config.read(&line, &place, true, 0, &open);
     }
+    for (name, variable) in seen.container.workload.object.unset_settings() {
+        let place = config.setting(name).map(|setting| setting.place.clone());
+        place.iter().for_each(|place| config.put(name, &unknown(variable), place));
+    }
     config
-}
-
-/// What Bitnami's images make of their environment.
-fn bitnami(seen: &Seen<'_>, config: &mut Config) {
-    let image = seen.container.image();
-    if !image.repository.starts_with("bitnami") {
-        return;
-    }
-    let place = seen.container.workload.object.place_of(&seen.container.pointer);
-    let mut put = |name: &str, value: &str, place: &Place| config.put(name, value, place);
-    let is_valkey = image.base().contains("valkey");
-    put("dir", if is_valkey { "/bitnami/valkey/data" } else { "/bitnami/redis/data" }, &place);
-    put("appendonly", "yes", &place);
-    put("save", "", &place);
-    for variable in &seen.environment {
-        let Some(value) = &variable.value else { continue };
-        let name = variable.name.replacen("VALKEY_", "REDIS_", 1);
-        match name.as_str() {
-            "REDIS_PORT_NUMBER" | "REDIS_SENTINEL_PORT_NUMBER" => put("port", value, &variable.place),
-            "REDIS_AOF_ENABLED" => put("appendonly", value, &variable.place),
-            "REDIS_PASSWORD" if !value.is_empty() => put("requirepass", value, &variable.place),
-            _ => {}
-        }
-    }
 }
 
 pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis {
@@ -66,8 +48,15 @@ pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis 
     let (working, place) = working(seen);
     let dir = config.value("dir").unwrap_or_default();
     let unknown_dir = config.unknown("dir").or_else(|| {
-        let why = format!("it starts in the directory {:?}, which only the running container knows", shown(&working));
-        (!dir.starts_with('/') && is_open(&working)).then_some(Unknown { why, place })
+        let is_of_image = !container.image().is_official() && container.image().family() != Some(Family::Bitnami);
+        let why = match seen.start.server.as_ref().and_then(|server| server.directory.as_ref()) {
+            _ if is_open(&working) => format!("it starts in the directory {:?}, which only the running container knows", shown(&working)),
+            None if is_of_image && container.json["workingDir"].is_null() => {
+                format!("it starts in the directory that {} names", container.image())
+            }
+            _ => return None,
+        };
+        (!dir.starts_with('/')).then_some(Unknown { why, place })
     });
     let data = data::behind(set, container, data::clean(&below(&shown(&working), dir)));
     let replicates = config.setting("replicaof").is_some()
@@ -91,7 +80,8 @@ pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis 
 /// The directory in which the server is started, and where that is decided: the container's, or where its script went before.
 fn working(seen: &Seen<'_>) -> (String, Place) {
     let (container, owner) = (&seen.container, seen.container.workload.object);
-    let given = container.json.get("workingDir").and_then(Value::as_str).unwrap_or("/data");
+    let of_image = if container.image().family() == Some(Family::Bitnami) { "/" } else { "/data" };
+    let given = container.json.get("workingDir").and_then(Value::as_str).unwrap_or(of_image);
     match seen.start.server.as_ref().and_then(|server| server.directory.clone()) {
         Some((folder, place)) => (below(given, &folder), place),
         None => (given.to_owned(), owner.place_of(&container.pointer)),
@@ -121,6 +111,21 @@ fn password(seen: &Seen<'_>, config: &Config) -> Option<Password> {
         Some(variable) => Password { value: variable.value.clone(), source: variable.source.clone(), place: setting.place.clone() },
         None => Password { value: Some(text.clone()).filter(|_| !is_open), source: from_file, place: setting.place.clone() },
     })
+}
+
+impl Redis {
+    /// The settings that decide what it keeps and that the manifests do not show, each with the reason.
+    pub(crate) fn unknown_settings(&self) -> Vec<(&'static str, Unknown)> {
+        let config = &self.server.config;
+        let unknown = |name| config.unknown(name).or_else(|| self.hidden_start.clone().filter(|_| config.setting(name).is_none()));
+        let directory = self.unknown_dir.clone().or_else(|| unknown("dir").filter(|_| self.server.starts.is_empty()));
+        let all = ["appendonly", "save", "maxmemory"].map(|name| (name, unknown(name))).into_iter().chain([("dir", directory)]);
+        all.filter_map(|(name, unknown)| Some((name, unknown?))).collect()
+    }
+
+    pub(crate) fn is_wholly_unknown(&self) -> bool {
+        self.unknown_settings().len() == 4
+    }
 }
 
 #[doc(hidden)]

@@ -19,6 +19,8 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+const FOR_COMPOSE: &str = "Remove `user`: the image gives up root by itself. A new named volume belongs to the user of the image, 999.";
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let log = if context.restarted_shard().is_some() {
         context.old_log()
@@ -43,7 +45,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return Some(explanation.at(data.place.clone()).fix("Mount a writable volume at the data directory."));
     }
     let explanation = explanation.at(context.field("securityContext/runAsUser").or_else(|| context.field("securityContext")));
-    Some(if context.field("securityContext/fsGroup").is_some() || matches!(data.volume, Volume::HostPath { .. }) {
+    Some(if context.facts.is_compose(context.server()) {
+        explanation.fix(FOR_COMPOSE)
+    } else if context.field("securityContext/fsGroup").is_some() || matches!(data.volume, Volume::HostPath { .. }) {
         explanation.fix("Give the directory to Redis' user with `chown`, for example in an init container: `fsGroup` does not help here.")
     } else {
         explanation
@@ -52,14 +56,19 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let user = facts.value("securityContext/runAsUser")?.as_u64().filter(|user| *user != 0)?;
-    let is_claim =
-        matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. }) && !facts.is_compose(&facts.redis.server);
+    if facts.is_compose(&facts.redis.server) {
+        let is_other = user != 999 && facts.value("securityContext/fsGroup").is_none() && facts.redis.server.id.image.is_official();
+        let why = format!("user {user} would not be allowed to write to a new named volume");
+        return (is_other && facts.is_persistent()).then(|| facts.warn_at("securityContext/runAsUser", why).fix(FOR_COMPOSE));
+    }
+    let is_claim = matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. });
     let is_given = facts.value("securityContext/fsGroup").is_some() || facts.mention(&facts.redis.server, &["chown", "chmod"]).is_some();
     let why = format!("user {user} may not be allowed to write to a new disk: there is no fsGroup");
     (is_claim && !is_given).then(|| facts.warn_at("securityContext/runAsUser", why))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    facts.object().filter(|object| !object.is_of_compose())?;
     let group = facts.value("securityContext/runAsGroup").or_else(|| facts.value("securityContext/runAsUser"))?;
     Some(vec![facts.set_in_pod("securityContext/fsGroup", group.clone())?])
 }

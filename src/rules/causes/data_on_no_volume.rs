@@ -50,8 +50,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     };
     let explanation = facts.warn(format!("the claim keeps nothing: the data directory {} is on no volume", data.dir));
     // Only the official images are known to start in /data.
-    let is_known =
-        ["library/redis", "valkey/valkey"].contains(&container.image().repository.as_str()) && facts.redis.hidden_start.is_none();
+    let is_known = container.image().is_official() && facts.redis.hidden_start.is_none();
     Some(
         explanation
             .at(container.workload.object.place_of(&mount))

@@ -43,17 +43,15 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         _ => return None,
     };
     let why = format!("the data directory {} is {kind}{}", persistence.directory, context.facts.unused_claim(context.server()));
-    let explanation = context.explain(why).at(volume.map(|(pointer, _)| workload.object.place_of(&pointer))).endangers_data();
-    Some(if workload.object.is_of_compose() {
-        explanation.fix(RULE.fix.replace("PersistentVolumeClaim", "named volume"))
-    } else {
-        explanation
-    })
+    Some(context.explain(why).at(volume.map(|(pointer, _)| workload.object.place_of(&pointer))).endangers_data())
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let data = &facts.redis.data;
-    let is_temporary = matches!(data.volume, Volume::EmptyDir { .. }) && facts.persistence()?.0 && !facts.redis.replicates;
+    let is_temporary = matches!(data.volume, Volume::EmptyDir { .. })
+        && facts.redis.unknown_dir.is_none()
+        && facts.persistence()?.0
+        && !facts.redis.replicates;
     is_temporary.then(|| {
         facts.warn(format!("the append-only file goes with the pod: {} is on a temporary volume", data.dir)).at(data.place.clone())
     })

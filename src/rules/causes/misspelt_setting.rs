@@ -33,9 +33,11 @@ const NAMES: &str = "appendonly appendfsync appendfilename dbfilename maxmemory 
 
 /// A name in the configuration, and the one that was meant.
 fn misspelt<'a>(facts: &Facts<'a>) -> Option<(&'a str, &'static str)> {
-    let nearest = |name: &str| {
-        let mut similar = NAMES.split(' ').filter(|known| known.len().abs_diff(name.len()) <= 2);
-        similar.find(|known| (1..=2).contains(&strsim::damerau_levenshtein(name, known)))
-    };
-    facts.redis.server.config.names().find_map(|name| Some((name, nearest(name)?)))
+    facts.redis.server.config.names().find_map(|name| Some((name, meant_setting(name)?)))
+}
+
+/// The setting that a name is a typing error for.
+pub(crate) fn meant_setting(name: &str) -> Option<&'static str> {
+    let mut similar = NAMES.split(' ').filter(|known| known.len().abs_diff(name.len()) <= 2);
+    similar.find(|known| (1..=2).contains(&strsim::damerau_levenshtein(name, known)))
 }

@@ -38,8 +38,10 @@ fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
         host.starts_with(char::is_alphabetic)
             && host.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter))
     };
-    let resolves = |server| {
-        Facts::sentinel_setting(server, "resolve-hostnames").is_some() || facts.mention(server, &["resolve-hostnames", "sed "]).is_some()
+    let resolves = |server: &Server| {
+        Facts::sentinel_setting(server, "resolve-hostnames").is_some()
+            || server.config.has_unknown_lines()
+            || facts.mention(server, &["resolve-hostnames"]).is_some()
     };
     let mut sentinels = facts.sentinels().into_iter().filter(|sentinel| !resolves(&sentinel.server));
     sentinels.find_map(|sentinel| Some((&sentinel.server, sentinel.monitors.iter().find(|monitor| is_name(&monitor.host))?)))

@@ -37,7 +37,9 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
         found.extend(COMPARED.iter().filter_map(|&name| {
             let actual = shard.config.get(name)?;
             // The defaults of an image have the container's line.
-            let mut declared = server.config.settings(name).iter().filter(|setting| !setting.open && setting.place != server.id.place);
+            let mut declared = server.config.settings(name).iter().filter(|setting| {
+                !setting.open && setting.place != server.id.place && Some(&setting.place) != facts.field(server, "image").as_ref()
+            });
             let setting = declared.rfind(|setting| {
                 let value = normal(&setting.values.join(" "));
                 // Overriding the defaults of a stock redis.conf is deliberate.

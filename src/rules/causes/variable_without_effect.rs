@@ -29,7 +29,7 @@ const VARIABLES: &[(&str, &str)] = &[
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let is_official = matches!(server.id.image.repository.as_str(), "library/redis" | "docker/library/redis" | "valkey/valkey");
+    let is_official = server.id.image.is_official();
     let Some(container) = facts.container(server).filter(|_| is_official && facts.redis.hidden_start.is_none()) else { return Vec::new() };
     let has_users = server.config.setting("aclfile").or_else(|| server.config.setting("user")).is_some();
     facts

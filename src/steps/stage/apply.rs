@@ -68,6 +68,7 @@ impl Stage {
                 return Err(Failure::from(TargetError::Refused { key, place: place.clone(), reason }).standing_at([place]));
             }
             self.case.subject.remark(format!("{key} ({place}) was left out, because the API server refuses it: {reason}"));
+            self.refused.push(Refusal { key, place, reason });
         }
         self.was_applied(&applied, &all);
         Ok(())

@@ -104,6 +104,7 @@ impl Stage {
             let mut entries = fields.flat_map(serde_json::Map::keys).peekable();
             entries.peek().is_some() && entries.all(|name| has_any(name, &CREDENTIALS))
         };
-        Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply))
+        let unset = set.get(workload).and_then(|service| Some(format!("it may need the unset variables {}", service.unset_variables()?)));
+        Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply).or(unset))
     }
 }

@@ -146,6 +146,11 @@ impl Stage {
                 return Failure::unsupported(Capability::Program(image), format!("{words}, at {place}"));
             }
         }
+        if let Some(remark) = self.applied().ok().and_then(|applied| applied.other_version(&image))
+            && let Some(line) = unknown_setting(&cause.last_words)
+        {
+            return Failure::unsupported(Capability::Program(image.clone()), format!("{remark}, and does not know {line}"));
+        }
         let quoted = config.and_then(|config| place_of_directive(&config, &cause.last_words));
         let place = quoted.or(container_place).unwrap_or_else(|| object.place.clone());
         let said =
@@ -235,6 +240,14 @@ fn without_time(line: &str) -> &str {
         (true, Some(message)) => message.trim(),
         _ => line,
     }
+}
+
+/// The name of a setting that Redis refuses, unless it is a typing error: another version may know it.
+fn unknown_setting(log: &[String]) -> Option<&str> {
+    log.iter().find(|line| line.contains("Bad directive"))?;
+    let name = log.iter().find_map(|line| line.strip_prefix(">>> '"))?.split([' ', '\'']).next()?;
+    let is_name = name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-') && name.contains('-');
+    (name == "primaryauth" || is_name && crate::rules::meant_setting(name).is_none()).then_some(name)
 }
 
 /// Where the line stands that Redis quotes since it does not understand it: `>>> 'save 900 1 # often'`.

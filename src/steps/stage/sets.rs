@@ -2,7 +2,7 @@
 
 use crate::{
     case::Variant,
-    manifest::{Completed, ManifestSet, Surroundings, complete, home, neighbourhood},
+    manifest::{Completed, ManifestSet, Surroundings, complete, compose, home, neighbourhood},
     mutants::Change,
     steps::{
         Failure, Step,
@@ -13,6 +13,7 @@ use crate::{
 };
 use serde_json::json;
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
     sync::Arc,
@@ -87,10 +88,21 @@ impl Stage {
     pub(in crate::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
         let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
         let set = self.mutate(set)?;
+        let set = self.with_image_volumes(set).await?;
         let completed = self.completed(&set).await?;
         left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));
         self.is_complete = true;
         self.record_set(Arc::new(completed.set))
+    }
+
+    /// A set of Compose services with the volumes that their pulled images declare.
+    pub(in crate::steps) async fn with_image_volumes(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+        let mut declared = BTreeMap::new();
+        for container in set.workloads().filter(|workload| workload.object.is_of_compose()).flat_map(|workload| workload.containers()) {
+            let image = container.json["image"].as_str().unwrap_or_default();
+            declared.extend(self.target().await?.image_volumes(image).await.map(|volumes| (image.to_owned(), volumes)));
+        }
+        Ok(if declared.is_empty() { set } else { Arc::new(compose::with_image_volumes(&set, &declared)) })
     }
 
     /// The set with stand-ins that fit the cluster.

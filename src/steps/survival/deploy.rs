@@ -46,6 +46,10 @@ impl World {
                 )));
             }
         }
+        let workloads = peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));
+        if let Some((place, reason)) = workloads.into_iter().find_map(Object::obstacle) {
+            return Err(Failure::skipped(reason).standing_at([place]));
+        }
         if server.replicas == Some(0) {
             return Err(Failure::skipped(format!("{} asks for no pod ({})", redis.workload, replicas_place(&set, &redis))));
         }

@@ -12,8 +12,10 @@ use crate::{
         observation::{Crash, Observation},
         run::{Plan, Run},
     },
+    target::Refusal,
     verdict::{
         Outcome, ScenarioResult,
+        finding::Finding,
         survival::{Cause, Details, Survival},
     },
 };
@@ -91,6 +93,7 @@ impl World {
             checked.down_ms.into_iter().for_each(|ms| self.stage.note(format!("clients could not write for {ms} ms")));
             return verdict;
         };
+        let empty = self.empty_result(event, checked.fate);
         self.trial.result = Some(Survival {
             reason: (checked.fate == Fate::NotTried)
                 .then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
@@ -109,9 +112,9 @@ impl World {
                 capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
                 stalled: observation.stall.clone(),
                 findings,
-                ..Details::default()
+                ..empty.details.clone()
             },
-            ..self.empty_result(event, checked.fate)
+            ..empty
         });
         verdict
     }
@@ -119,6 +122,13 @@ impl World {
     /// The scenario's row in the table of events; `None` if it is about something else.
     #[must_use]
     pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {
+        let mut survival = self.result_of(result)?;
+        let errors = survival.details.findings.iter_mut().filter(|finding| finding.severity == Severity::Error);
+        errors.for_each(|error| blame_remarks(error, &self.stage.refused, &self.stage.case.subject.remarks()));
+        Some(survival)
+    }
+
+    fn result_of(&mut self, result: &ScenarioResult) -> Option<Survival> {
         let mut survival = self.empty_result(self.stage.case.event()?, Fate::NotTried);
         match &result.outcome {
             _ if self.trial.result.is_some() => return self.trial.result.take(),
@@ -138,10 +148,10 @@ impl World {
         // Without a Redis, the reason says what the manifests hold instead.
         let redis = self.stage.redis().ok();
         let compose = redis.as_ref().filter(|redis| redis.of_compose).and_then(|redis| match event {
-            Event::ContainerTerminated if redis.data_in_container => Some("restart"),
-            Event::PodDeleted if redis.data_in_container => Some("down, up or up --force-recreate"),
+            Event::ContainerTerminated if redis.data_in_container => Some("up --force-recreate"),
             _ => event.in_compose(),
         });
+        let of_compose = redis.as_ref().is_some_and(|redis| redis.of_compose);
         let (redis, container) = redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
         Survival {
             redis,
@@ -155,9 +165,25 @@ impl World {
             down_ms: None,
             causes: Vec::new(),
             pods: BTreeMap::new(),
-            details: Details::default(),
+            details: Details { of_compose, ..Details::default() },
         }
     }
+}
+
+/// Moves an error to the refused object that it misses. What is written twice in its file becomes its evidence.
+fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
+    let is_unexplained = error.id == "cause-unknown";
+    let is_missed = |Refusal { key, .. }: &&Refusal| {
+        is_unexplained || error.text.to_lowercase().contains(&format!("{} \"{}\"", key.kind.to_lowercase(), key.name))
+    };
+    if let Some(Refusal { key, place, reason }) = refused.iter().find(is_missed) {
+        error.evidence.insert(0, std::mem::replace(&mut error.text, format!("The API server refuses {key}: {reason}")));
+        error.place = Some(place.clone());
+    }
+    let is_in_file = |remark: &str| error.place.as_ref().is_some_and(|place| remark.contains(&format!("{}:", place.file.display())));
+    let is_twice = |remark: &str| remark.contains(" is defined again at ") || remark.contains(" is given twice: ");
+    let twice: Vec<String> = remarks.iter().filter(|remark| is_twice(remark) && (is_unexplained || is_in_file(remark))).cloned().collect();
+    error.evidence.extend(twice);
 }
 
 /// Fails if a start script called a tool that the stand-in for its image lacks. It may then have chosen the wrong role.

@@ -19,10 +19,15 @@ impl World {
             None => return Err(Failure::unsupported(Capability::Field("upgrade".into()), "name the old manifests with --from")),
         };
         let old = old.map_err(|error| Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")))?;
-        let new = Arc::new(keep_anonymous_volumes(self.stage.set()?.as_ref()));
+        let new = match subject.upgraded().await.filter(|_| self.stage.case.mutant.is_none()) {
+            Some(upgraded) => Arc::new(self.stage.completed(&upgraded).await?.set),
+            None => self.stage.set()?,
+        };
+        let new = Arc::new(keep_anonymous_volumes(&new));
         let Some(counterpart) = old.counterpart(&new, index.unwrap_or(0)) else {
             return Err(Failure::skipped(format!("the old manifests do not have {}", self.stage.redis()?.workload)));
         };
+        let old = self.stage.with_image_volumes(old).await?;
         let old = self.stage.completed(&keep_anonymous_volumes(&old)).await?.set;
         old.teach_secrets(self.stage.evidence().redactor());
         self.stage.keep_set(Arc::new(old));

@@ -3,6 +3,7 @@
 use super::{Destroys, Needs, Spec};
 use crate::{
     fault,
+    manifest::Object,
     survival::{Result, run::Run},
 };
 
@@ -20,6 +21,10 @@ pub(super) const SPEC: Spec = Spec {
 async fn inject(run: &Run) -> Result {
     let victims = run.victims();
     run.begin_fault(&victims, "is terminated");
+    // Of Compose's two commands for this event, the one that creates the container again loses more.
+    if run.plan.set.get(&run.plan.redis.server.id.workload).is_some_and(Object::has_data_in_container) {
+        return run.delete(&victims, fault::Deletion::InOrder).await;
+    }
     for victim in &victims {
         let (pod, container) = (run.deployment.pod(victim), run.deployment.container(victim));
         let outlived = run.during(fault::terminate_container(run.target(), &container, fault::grace_period(&pod.json))).await?;

@@ -132,6 +132,15 @@ impl Event {
         self.name().replace('-', " ")
     }
 
+    /// Its other name, for users of Docker Compose.
+    pub(crate) fn alias(self) -> Option<&'static str> {
+        match self {
+            Self::PodDeleted => Some("container-removed"),
+            Self::NodeRebooted => Some("host-rebooted"),
+            _ => None,
+        }
+    }
+
     /// The Docker Compose commands that do the same to a service, if there are any.
     #[must_use]
     pub fn in_compose(self) -> Option<&'static str> {
@@ -150,6 +159,10 @@ impl FromStr for Event {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let names = || Self::ALL.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ");
-        Self::ALL.iter().copied().find(|event| event.name() == text).ok_or_else(|| format!("events are {}", names()))
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|event| event.name() == text || event.alias() == Some(text))
+            .ok_or_else(|| format!("events are {}", names()))
     }
 }

@@ -6,12 +6,16 @@ use crate::{
     manifest::{Object, ObjectKey, Workload, json, pointer},
     survival::{Result, observation::Refused},
     target::{Refusal, apply_accepted},
+    wait::Poll,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of a StatefulSet that are immutable. The API server's message does not say which one changed.
 const IMMUTABLE: [&str; 4] = ["/spec/volumeClaimTemplates", "/spec/serviceName", "/spec/selector", "/spec/podManagementPolicy"];
+
+/// A Job that has not ended by then has had its time to change the data.
+const JOB_MS: u64 = 60_000;
 
 /// What applying did.
 #[derive(Default)]
@@ -79,6 +83,22 @@ impl Run {
             update.replaced.insert(workload.to_string());
         }
         Ok(update)
+    }
+
+    /// Waits for the Jobs that the update started, because they may change the data.
+    pub(super) async fn await_jobs(&self, previous: &Plan) -> Result {
+        let is_started = |job: &&Object| runs_again(job) == Some(true) || previous.set.get(&job.key()).is_none();
+        let can_run = |job: &&Object| !self.plan.applied.without_program.iter().any(|without| without.owner == job.key());
+        let jobs: Vec<ObjectKey> = self.plan.set.of_kind("Job").filter(is_started).filter(can_run).map(Object::key).collect();
+        let until = self.deployment.now_ms() + JOB_MS;
+        self.watch(async |view| {
+            let mut is_running = false;
+            for job in &jobs {
+                is_running |= self.target().get(job).await?.is_some_and(|live| json::list(&live, "/status/conditions").is_empty());
+            }
+            Ok(if is_running && view.at_ms < until { self.awaiting("the Jobs of the upgrade to end", until) } else { Poll::Ready(()) })
+        })
+        .await
     }
 
     async fn restart(&self, workload: &ObjectKey, plan: &Plan) -> Result {

@@ -3,6 +3,7 @@
 use super::Run;
 use crate::{
     fault::{self, Deletion},
+    manifest::Object,
     survival::{
         Error, Result,
         observation::{Election, Fault},
@@ -78,7 +79,15 @@ impl Run {
     pub(in crate::survival) async fn delete(&self, members: &[Member], how: Deletion) -> Result {
         let pods: BTreeMap<_, _> = members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
         let began = std::time::Instant::now();
-        self.during(try_join_all(pods.values().map(|pod| fault::delete_pod(self.target(), &pod.json, how)))).await?;
+        let workloads: BTreeSet<_> =
+            members.iter().map(|member| Ok(&self.deployment.server(member)?.role.id.workload)).collect::<Result<_>>()?;
+        if how == Deletion::InOrder && workloads.iter().all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose)) {
+            // Compose creates a container only after the old one has gone, as the strategy `Recreate` of its Deployment does.
+            try_join_all(workloads.into_iter().map(|workload| fault::restart_workload(self.target(), workload))).await?;
+            self.during(try_join_all(pods.values().map(|pod| fault::is_gone(self.target(), &pod.json)))).await?;
+        } else {
+            self.during(try_join_all(pods.values().map(|pod| fault::delete_pod(self.target(), &pod.json, how)))).await?;
+        }
         let outlived = how == Deletion::InOrder && pods.values().all(|pod| began.elapsed() >= fault::grace_period(&pod.json));
         self.update_fault(|fault| fault.outlived_grace |= outlived);
         Ok(())

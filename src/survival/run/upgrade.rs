@@ -26,8 +26,15 @@ impl Run {
         if let Some(remark) = plan.stand_in().filter(|_| is_downgrade(&self.plan.image(), &plan.image())) {
             return Err(Error::Untested(format!("only the older Redis itself shows whether it reads the data; {remark}")));
         }
+        let [old_family, new_family] = [&self.plan, &plan].map(|plan| ImageRef::parse(&plan.image()).family());
+        if let Some(remark) = plan.stand_in().or(self.plan.stand_in()).filter(|_| old_family != new_family) {
+            return Err(Error::Untested(format!("only the images themselves show whether one reads the data of the other; {remark}")));
+        }
         let mut next = self.replace_pods(plan, &update).await?;
         let mut after = next.observation.get_mut().before.clone();
+        if after.problems.is_empty() {
+            next.await_jobs(&self.plan).await?;
+        }
         next.observation.get_mut().before.problems = self.observation.borrow().before.problems.clone();
         if after.problems.is_empty() && next.masters(&after.view).iter().all(Option::is_some) {
             next.route.replace(Some(next.choose_route(&after.view).await?));
@@ -178,8 +185,7 @@ fn is_downgrade(old: &str, new: &str) -> bool {
 impl Plan {
     /// The remark that another version ran for the image of the Redis under test.
     fn stand_in(&self) -> Option<&String> {
-        let start = format!("{}: Redis ", self.image());
-        self.applied.remarks.iter().find(|remark| remark.starts_with(&start))
+        self.applied.other_version(&self.image())
     }
 
     /// The image of the Redis under test, as the manifests write it.

@@ -2,7 +2,8 @@
 
 mod since_8;
 
-use super::{REDIS, reference::glob};
+use super::REDIS;
+use crate::manifest::glob;
 use nix::{
     sys::stat::{Mode, umask},
     unistd::geteuid,
@@ -23,6 +24,9 @@ pub(super) const SINCE_8: &str = "/usr/local/share/entrypoint-since-8";
 /// In an image with this file any argument switches the built-in save points off, as Redis had it before 6.2.
 pub(super) const BEFORE_6_2: &str = "/usr/local/share/save-points-before-6.2";
 
+/// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any command.
+pub(super) const OF_VALKEY: &str = "/usr/local/share/entrypoint-of-valkey";
+
 /// The rule for arguments and user: options and `.conf` files are for `redis-server`, which runs as `redis` where it would be root.
 pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
     if arguments.first().is_some_and(|first| first.as_bytes().starts_with(b"-") || first.as_bytes().ends_with(b".conf")) {
@@ -30,6 +34,9 @@ pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
     }
     if let Some(first) = arguments.first_mut().filter(|first| *first == "valkey-server") {
         *first = "redis-server".into();
+    }
+    if Path::new(OF_VALKEY).exists() {
+        arguments.extend(std::env::var("VALKEY_EXTRA_FLAGS").unwrap_or_default().split_whitespace().map(OsString::from));
     }
     let drops = if Path::new(SINCE_8).exists() {
         since_8::prepare(&arguments)

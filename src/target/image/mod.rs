@@ -210,7 +210,9 @@ impl Programs {
     fn redis_for(&self, image: &ImageRef) -> Option<Result<&Redis, &String>> {
         let is_redis = reference::is_official_redis(image);
         match (self.chosen_for(image), &self.redis) {
-            (Some(chosen), _) if is_redis || reference::is_valkey(image) => chosen.redis.as_ref().map(Result::as_ref),
+            (Some(chosen), _) if reference::repository(image) == "redis" || image.is_official() => {
+                chosen.redis.as_ref().map(Result::as_ref)
+            }
             (None, Ok(all)) if is_redis => redis::nearest(all, image.tag.as_deref().unwrap_or_default()).map(Ok),
             (None, Ok(all)) if reference::is_valkey(image) => redis::nearest(all, BEFORE_VALKEY).map(Ok),
             (None, Err(reason)) if is_redis || reference::is_valkey(image) => Some(Err(reason)),
@@ -371,7 +373,16 @@ fn of_valkey(mut image: Image) -> Image {
     }
     // Its entry point still drops root by the old means, and its versions are no versions of Redis.
     image.files.retain(|path, _| ![entrypoint::SINCE_8, entrypoint::BEFORE_6_2].iter().any(|mark| path == Path::new(mark)));
+    image.files.insert(entrypoint::OF_VALKEY.into(), (Vec::new(), 0o644, 0, 0));
     image
+}
+
+/// If set, no image comes from a registry or its cache: programs of this machine run in their place.
+const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
+
+/// Whether all images are those of this machine.
+pub(crate) fn is_without_registries() -> bool {
+    std::env::var_os(WITHOUT).is_some_and(|value| !value.is_empty())
 }
 
 #[cfg(test)]

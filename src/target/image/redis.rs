@@ -75,10 +75,14 @@ fn others(server: &Path) -> BTreeMap<String, PathBuf> {
     tools.chain(CHECKS.map(|name| (name.to_owned(), server.to_owned()))).collect()
 }
 
-/// The server whose version has most in common with the tag, and of several the newest.
+/// The server whose version has most in common with the tag, and of several the newest. A tag that is older than all gets the oldest.
 pub(super) fn nearest<'a>(all: &'a [Redis], tag: &str) -> Option<&'a Redis> {
+    let oldest = all
+        .iter()
+        .min_by_key(|redis| numbers(&redis.version))
+        .filter(|oldest| major(tag).is_some_and(|own| Some(own) < major(&oldest.version)));
     // Of equal ones the last is taken, and what stands first in PATH should be.
-    all.iter().rev().max_by_key(|redis| (alike(&redis.version, tag), numbers(&redis.version)))
+    oldest.or_else(|| all.iter().rev().max_by_key(|redis| (alike(&redis.version, tag), numbers(&redis.version))))
 }
 
 /// How many numbers of a version and a tag are the same from the left.
@@ -123,7 +127,8 @@ mod tests {
     #[case("7-alpine", "7.2.5", true)]
     #[case("7.0", "7.0.15", true)]
     #[case("7.4.1", "7.2.5", false)]
-    #[case("6.2", "8.2.3", false)]
+    #[case("6.2", "7.0.15", false)]
+    #[case("9", "8.2.3", false)]
     #[case("latest", "8.2.3", true)]
     #[case("alpine3.22", "8.2.3", true)]
     fn a_tag_gets_the_nearest_version_and_else_the_newest(#[case] tag: &str, #[case] version: &str, #[case] is: bool) {

@@ -1,6 +1,6 @@
 //! Which image a reference means: the official Redis, or what a user's pattern names; and what an image of ours is called.
 
-use crate::manifest::ImageRef;
+use crate::manifest::{Family, ImageRef, glob};
 
 /// The repository as people write it: without the `library/` of Docker's own registry and of its mirror at Amazon.
 pub(super) fn repository(image: &ImageRef) -> &str {
@@ -12,14 +12,12 @@ pub(super) fn repository(image: &ImageRef) -> &str {
 
 /// Whether it is the official image of Redis, straight or from a mirror.
 pub(super) fn is_official_redis(image: &ImageRef) -> bool {
-    let repository = repository(image);
-    repository == "redis" || repository.ends_with("/library/redis")
+    image.family() == Some(Family::Redis)
 }
 
 /// Whether it is the official image of Valkey, which is made like that of Redis.
 pub(super) fn is_valkey(image: &ImageRef) -> bool {
-    let repository = repository(image);
-    repository == "valkey/valkey" || repository.ends_with("/valkey/valkey")
+    image.family() == Some(Family::Valkey)
 }
 
 /// What an archive calls its image.
@@ -66,16 +64,6 @@ pub(super) fn fits(image: &ImageRef, pattern: &str) -> bool {
         format!("{registry}/{repository}"),
     ];
     names.iter().any(|name| glob(pattern, name))
-}
-
-/// `*` stands for any text.
-pub(super) fn glob(pattern: &str, text: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == text,
-        Some((start, rest)) => text
-            .strip_prefix(start)
-            .is_some_and(|left| (0..=left.len()).filter(|at| left.is_char_boundary(*at)).any(|at| glob(rest, &left[at..]))),
-    }
 }
 
 #[cfg(test)]

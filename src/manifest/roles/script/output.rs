@@ -1,6 +1,6 @@
 //! What the usual commands of start scripts print, and the files that they write.
 
-use super::{Parts, Reader, Word, unknown};
+use super::{CLOSE, OPEN, Parts, Reader, Word, unknown};
 use crate::manifest::Place;
 
 /// Whether a command of this name prints what can be told from its words, its input and its files.
@@ -47,7 +47,9 @@ impl Reader<'_> {
         let paths = words.iter().enumerate().filter(|(index, word)| !word.starts_with('-') && !edits.contains(index));
         let paths: Vec<&str> = paths.map(|(_, path)| *path).collect();
         let edit = |parts: Parts| -> Parts {
-            let one = |(text, place): (String, Place)| match edits.iter().try_fold(text.clone(), |text, edit| replaced(&text, words[*edit]))
+            let one = |(text, place): (String, Place)| match edits
+                .iter()
+                .try_fold(text.clone(), |text, edit| replaced(&text, words[*edit]).or_else(|| with_unknown_lines(&text, words[*edit])))
             {
                 Some(edited) => vec![(edited, place)],
                 // Of any other edit only the running container knows what comes of it; the last word of a configuration counts.
@@ -67,34 +69,73 @@ impl Reader<'_> {
     }
 }
 
-/// What `s/text/another/` makes of a text, or `s/[letters]/\\&/g`, which puts backslashes before letters. `None` for all other edits.
-fn replaced(text: &str, edit: &str) -> Option<String> {
+/// The pattern and the replacement of `s/pattern/replacement/flags`.
+fn substitution(edit: &str) -> Option<[String; 2]> {
     let mut letters = edit.strip_prefix('s')?.chars();
     let mark = letters.next()?;
-    let mut parts = vec![String::new()];
+    let (mut parts, mut is_unknown) = (vec![String::new()], false);
     while let Some(letter) = letters.next() {
+        is_unknown = letter == OPEN || is_unknown && letter != CLOSE;
         match letter {
+            _ if is_unknown => parts.last_mut()?.push(letter),
             _ if letter == mark => parts.push(String::new()),
             '\\' => {
                 let next = letters.next()?;
-                let part = parts.last_mut()?;
-                if next != mark {
-                    part.push('\\');
-                }
-                part.push(next);
+                parts.last_mut()?.extend((next != mark).then_some('\\').into_iter().chain([next]));
             }
             _ => parts.last_mut()?.push(letter),
         }
     }
-    let [from, to, _] = parts.as_slice() else { return None };
+    let [from, to, _]: [String; 3] = parts.try_into().ok()?;
+    Some([from, to])
+}
+
+/// The one text that a pattern matches; `None` if it has a wildcard or an anchor. A dollar sign is an anchor only at the end.
+fn literal(pattern: &str) -> Option<String> {
+    let (mut text, mut letters) = (String::new(), pattern.chars());
+    while let Some(letter) = letters.next() {
+        text.push(match letter {
+            '\\' => letters.next().filter(|next| "$.*[]/{}".contains(*next))?,
+            '*' | '[' | '^' | OPEN => return None,
+            '$' if letters.as_str().is_empty() => return None,
+            letter => letter,
+        });
+    }
+    Some(text).filter(|text| !text.is_empty())
+}
+
+/// What `s/text/another/` makes of a text, or `s/[letters]/\\&/g`, which puts backslashes before letters. `None` for all other edits.
+fn replaced(text: &str, edit: &str) -> Option<String> {
+    let [from, to] = substitution(edit)?;
     if let Some(letters) = from.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|_| to == "\\\\&") {
         return Some(text.chars().flat_map(|letter| letters.contains(letter).then_some('\\').into_iter().chain([letter])).collect());
     }
-    if from.is_empty() || from.contains(['\\', '*', '[', '^', '$']) {
-        return None;
-    }
-    let to = to.replace("\\&", "\u{3}").replace('&', from).replace('\u{3}', "&").replace("\\\\", "\\");
-    Some(text.replace(from.as_str(), &to))
+    let from = literal(&from)?;
+    let to = to.replace("\\&", "\u{3}").replace('&', &from).replace('\u{3}', "&").replace("\\\\", "\\");
+    Some(text.replace(&from, &to))
+}
+
+/// The text in which only the lines that a substitution may match have unknown values. `None` if it may match any line.
+fn with_unknown_lines(text: &str, edit: &str) -> Option<String> {
+    let [from, to] = substitution(edit).filter(|[from, to]| !from.contains(['|', OPEN]) && !to.contains("\\n"))?;
+    let is_of_word = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+    let outside_classes =
+        from.split('[').enumerate().filter_map(|(index, part)| if index == 0 { Some(part) } else { Some(part.rsplit_once(']')?.1) });
+    let needed = outside_classes
+        .flat_map(|part| part.split(|letter| !is_of_word(letter)))
+        .max_by_key(|word| word.len())
+        .filter(|word| word.len() > 3)?;
+    let edited = |line: &str| {
+        if !line.contains(needed) {
+            return format!("{line}\n");
+        }
+        let name = [line.trim_start_matches(['#', ' ']), &to]
+            .into_iter()
+            .filter_map(|text| text.split(' ').next())
+            .find(|name| name.chars().all(is_of_word));
+        format!("{} {}\n", name.unwrap_or_default(), unknown("(sed …)"))
+    };
+    Some(text.lines().map(edited).collect())
 }
 
 /// What `echo` prints.
@@ -144,6 +185,15 @@ mod tests {
     #[case("s/a", None)]
     fn a_plain_replacement_is_read(#[case] edit: &str, #[case] expected: Option<&str>) {
         assert_eq!(replaced("requirepass @PASSWORD@", edit).as_deref(), expected);
+    }
+
+    #[rstest]
+    #[case("s/${PW}/x/", "requirepass x\nmaxmemory 1gb\n")]
+    #[case("s/\\${PW}/\u{1}a/b\u{2}/", "requirepass \u{1}a/b\u{2}\nmaxmemory 1gb\n")]
+    #[case("s/^requirepass .*/requirepass x/", "requirepass \u{1}(sed …)\u{2}\nmaxmemory 1gb\n")]
+    fn an_edit_of_one_setting_leaves_the_others_known(#[case] edit: &str, #[case] expected: &str) {
+        let text = "requirepass ${PW}\nmaxmemory 1gb\n";
+        assert_eq!(replaced(text, edit).or_else(|| with_unknown_lines(text, edit)).as_deref(), Some(expected));
     }
 
     #[rstest]

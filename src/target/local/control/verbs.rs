@@ -83,6 +83,12 @@ impl Target for LocalTarget {
         reason.map_or(Ok(()), |reason| Err(Unsupported { capability, reason }.into()))
     }
 
+    async fn image_volumes(&self, image: &str) -> Option<Vec<std::path::PathBuf>> {
+        let programs = &self.cluster.options.programs;
+        programs.fetch(image, Pull::IfNotPresent).await;
+        Some(programs.image(image).ok()?.unpacked?.config().volumes.clone())
+    }
+
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         if objects.iter().any(|object| object.kind() == "NetworkPolicy") {
             self.capability(Capability::NetworkPolicies).await?;

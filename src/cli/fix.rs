@@ -1,0 +1,79 @@
+//! The flags and reports of `fix`.
+
+use super::{
+    Arguments, Problem, events,
+    output::{print, tell},
+    progress::cancelled_by_signals,
+    what::What,
+};
+use crate::{
+    config::Config,
+    fix::Request,
+    report::{FIXED_FORMATS, Style},
+    selection::Choice,
+    verdict::{Exit, survival::Event},
+};
+use anyhow::Context as _;
+use clap::{Args, builder::PossibleValuesParser};
+use std::io;
+
+/// Find changes that make the manifests pass, test each one, and print a diff.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Exits with 0 if the fixed manifests pass, and otherwise as `verify` would.
+
+Examples:
+  # Show the changes that fix the errors below the current folder
+  redis-conformance fix
+
+  # Make Redis survive a kill, and write the changes that are safe for existing data
+  redis-conformance fix path/to/k8s --require container-killed --write")]
+pub(super) struct Fix {
+    #[command(flatten)]
+    what: What,
+
+    /// Try only this event, as with `verify`. Can be repeated.
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice(), hide_possible_values = true)]
+    events: Vec<Choice>,
+
+    /// Also fix the losses at this event that the manifests accept. Can be repeated.
+    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event(), hide_possible_values = true)]
+    required: Vec<Event>,
+
+    /// Edit the files. Changes that endanger existing data are left out.
+    #[arg(long)]
+    write: bool,
+
+    /// With --write: also write the changes that endanger existing data.
+    #[arg(long = "unsafe", requires = "write")]
+    with_unsafe: bool,
+
+    /// Format of the report on standard output.
+    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(FIXED_FORMATS.iter().map(|format| format.name)))]
+    format: String,
+}
+
+impl Fix {
+    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+        let (events, _nobody) = tokio::sync::mpsc::unbounded_channel();
+        let cancel = cancelled_by_signals(&runtime, &events)?;
+        let request = Request {
+            // The systems of the config file are no default: fix needs a path.
+            what: self.what.or_here(&Config::default()).selection(),
+            config: arguments.config()?,
+            config_file: arguments.config.as_deref(),
+            events: &self.events,
+            required: &self.required,
+            write: self.write,
+            with_unsafe: self.with_unsafe,
+            tell,
+        };
+        let fixed = runtime.block_on(Box::pin(crate::fix::run(&request, &cancel)))?;
+        for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
+            print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
+        }
+        Ok(fixed.results[1].1.exit)
+    }
+}

@@ -1,0 +1,117 @@
+//! The flags and reports of `gate`.
+
+use super::{
+    Arguments, Problem, events,
+    output::{print, tell},
+    progress::cancelled_by_signals,
+    report_file::{ReportFile, among},
+    what::What,
+};
+use crate::{
+    gate::{self, Request},
+    report::{CHANGE_FORMATS, Compared, Style, command_line},
+    selection::Choice,
+    verdict::{Ending, Exit},
+};
+use anyhow::Context as _;
+use clap::{Args, builder::PossibleValuesParser};
+use std::{env, io, path::Path};
+use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
+
+/// Test a change in git: report data that its rollout loses, and results that got worse.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Test every Redis of this repository that the current branch changes
+  redis-conformance gate --base origin/main
+
+  # Test one set of manifests, and write a comment for the merge request
+  redis-conformance gate --base origin/main deploy/redis --report markdown=comment.md
+
+  # Before a commit: test what is staged
+  redis-conformance gate --base HEAD --staged")]
+pub(super) struct Gate {
+    /// Branch, tag or commit that the change is to go into, such as origin/main.
+    #[arg(long, value_name = "REVISION")]
+    base: String,
+
+    /// Test what `git commit` would commit, instead of the last commit.
+    #[arg(long)]
+    staged: bool,
+
+    #[command(flatten)]
+    what: What,
+
+    /// Compare only this event, such as pod-deleted. Can be repeated.
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    events: Vec<Choice>,
+
+    /// Exit with 1 also if something is as bad as it was before.
+    #[arg(long)]
+    strict: bool,
+
+    /// Let the change run its own programs and shell steps, and read this machine's files and variables.
+    #[arg(long)]
+    trust_change: bool,
+
+    /// Pass this environment variable on to Compose files and shell steps. Those that the base names are passed anyway. Can be repeated.
+    #[arg(long = "env", value_name = "NAME", value_delimiter = ',')]
+    variables: Vec<String>,
+
+    /// Also write a report to a file, such as markdown=comment.md. Formats: text, json, junit, markdown, github, gitlab, sarif. Can be repeated.
+    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(CHANGE_FORMATS, "markdown=comment.md"))]
+    reports: Vec<ReportFile<Compared>>,
+
+    /// Format of the report on standard output.
+    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(CHANGE_FORMATS.iter().map(|format| format.name)))]
+    format: String,
+}
+
+impl Gate {
+    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+        let here = env::current_dir().context("the current folder cannot be read")?;
+        self.reports.iter().try_for_each(ReportFile::check)?;
+        let (base, head) = (self.base.clone(), "HEAD".to_owned());
+        let mut compared = Compared { base, head, strict: self.strict, command: self.command(arguments), ..Compared::default() };
+        let done = self.compare(arguments, &here, &mut compared);
+        env::set_current_dir(&here).context("the current folder cannot be entered again")?;
+        // An error gets its reports too, or an older green comment would stay.
+        compared.changes.error = done.as_ref().err().map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
+        if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (done.is_ok() || format.name != "text")) {
+            print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
+        }
+        let written = self.reports.iter().map(|report| report.write(&compared));
+        written.fold(done, Result::and).map(|()| compared.changes.exit(self.strict).exit)
+    }
+
+    fn compare(&self, arguments: &Arguments, here: &Path, compared: &mut Compared) -> Result<(), Problem> {
+        let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+        let (events, _nobody) = unbounded_channel();
+        let cancel = cancelled_by_signals(&runtime, &events)?;
+        let request = Request {
+            what: self.what.selection(),
+            config: arguments.config.clone(),
+            events: &self.events,
+            here,
+            base: &self.base,
+            staged: self.staged,
+            trust_change: self.trust_change,
+            variables: &self.variables,
+            tell,
+        };
+        gate::compare(request, &runtime, &cancel, compared)
+    }
+
+    /// The command that makes the same comparison.
+    fn command(&self, arguments: &Arguments) -> String {
+        let what = self.what.selection();
+        let options = what.options_with(arguments.config.as_deref(), true);
+        let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
+        let events = events.iter().flat_map(|event| ["--event", event]);
+        let variables = self.variables.iter().flat_map(|name| ["--env", name]);
+        let flags = [("--strict", self.strict), ("--staged", self.staged), ("--trust-change", self.trust_change)];
+        let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
+        let rest = options.iter().chain(what.names_given()).map(String::as_str);
+        command_line(["gate", "--base", &self.base].into_iter().chain(events).chain(variables).chain(flags).chain(rest))
+    }
+}

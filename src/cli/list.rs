@@ -1,0 +1,57 @@
+//! `list`: the deployments with a Redis below a path.
+
+use super::{Arguments, Problem, charts::ChartFlags, output::print};
+use crate::{
+    config::Config,
+    manifest::{STANDARD_INPUT, inventory::Inventory},
+    report::{LIST_FORMATS, Listing, Style},
+    selection::problem_of,
+    verdict::Exit,
+};
+use anyhow::Context as _;
+use clap::{Args, builder::PossibleValuesParser};
+use std::{io, path::PathBuf};
+
+/// List the deployments that have a Redis, each with the command that tests it.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Exits with 4 if there is none.
+
+Examples:
+  # In the root of a repository
+  redis-conformance list")]
+pub(super) struct List {
+    /// Where to look.
+    #[arg(value_name = "PATH", default_value = ".")]
+    paths: Vec<PathBuf>,
+
+    /// Values for Helm charts, as for `helm template --values`. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    values: Vec<PathBuf>,
+
+    #[command(flatten)]
+    charts: ChartFlags,
+
+    /// Format of the list.
+    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(LIST_FORMATS.iter().map(|format| format.name)))]
+    format: String,
+}
+
+impl List {
+    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+        let inventory = inventory(&self.paths, &self.values, &self.charts, &arguments.config()?)?;
+        let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
+        let listing = Listing::of(&inventory, &values.chain(self.charts.charts().arguments(true)).collect::<Vec<_>>());
+        for format in LIST_FORMATS.iter().filter(|format| format.name == self.format) {
+            print(&(format.render)(&listing, &Style::of(&io::stdout(), arguments.color)))?;
+        }
+        Ok(if inventory.deployments.is_empty() { Exit::Undecided } else { Exit::Conformant })
+    }
+}
+
+pub(super) fn inventory(paths: &[PathBuf], values: &[PathBuf], charts: &ChartFlags, config: &Config) -> Result<Inventory, Problem> {
+    charts.charts().options(values, &[], config).apply();
+    let paths: Vec<PathBuf> = paths.iter().map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() }).collect();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+    runtime.block_on(Box::pin(Inventory::of(&paths))).map_err(problem_of)
+}

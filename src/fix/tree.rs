@@ -1,0 +1,125 @@
+//! Copies of the user's files for `fix` to edit, and the way back to the originals.
+
+use crate::{
+    manifest::{Edit, normal},
+    redact::Redactor,
+};
+use anyhow::{Context as _, bail};
+use similar::TextDiff;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    io::Write as _,
+    path::{Path, PathBuf},
+};
+
+/// The content of each file, by its absolute path.
+#[derive(Clone, Default)]
+pub(super) struct Tree(BTreeMap<PathBuf, Vec<u8>>);
+
+impl Tree {
+    /// Reads these files and folders. Paths are relative to `here`.
+    pub(super) fn read(here: &Path, paths: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<Self> {
+        let (mut tree, mut open, mut seen) = (Self::default(), Vec::from_iter(paths), BTreeSet::new());
+        while let Some(path) = open.pop() {
+            let path = normal(&here.join(path));
+            let unreadable = || format!("cannot read {}", path.display());
+            if path.is_file() {
+                tree.0.insert(path.clone(), fs::read(&path).with_context(unreadable)?);
+            } else if path.is_dir() && !path.ends_with(".git") && !path.ends_with(".redis-conformance") && seen.insert(path.canonicalize()?)
+            {
+                let entries =
+                    fs::read_dir(&path).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>());
+                open.extend(entries.with_context(unreadable)?);
+            }
+        }
+        Ok(tree)
+    }
+
+    /// Writes all files below `root`, and returns the copy of the folder `here`.
+    pub(super) fn copy_to(&self, root: &Path, here: &Path) -> anyhow::Result<PathBuf> {
+        let copy = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
+        fs::create_dir_all(copy(here))?;
+        for (path, content) in &self.0 {
+            copy(path).parent().map(fs::create_dir_all).transpose()?;
+            fs::write(copy(path), content).with_context(|| format!("cannot copy {}", path.display()))?;
+        }
+        Ok(copy(here))
+    }
+
+    /// The tree with these edits; `None` if one does not fit, is of another file, or none changes anything.
+    pub(super) fn edited(&self, here: &Path, edits: &[Edit]) -> Option<Self> {
+        let mut edited = self.clone();
+        for file in edits.iter().map(Edit::file).collect::<Option<BTreeSet<_>>>()? {
+            let content = edited.0.get_mut(&normal(&here.join(file)))?;
+            *content = Edit::apply(str::from_utf8(content).ok()?, edits.iter().filter(|edit| edit.file() == Some(file)))?.into();
+        }
+        (edited.0 != self.0).then_some(edited)
+    }
+
+    pub(super) fn has(&self, text: &str) -> bool {
+        self.0.values().any(|content| String::from_utf8_lossy(content).contains(text))
+    }
+
+    /// Each file that differs in `new`, with both contents.
+    fn changes<'t>(&'t self, new: &'t Self) -> impl Iterator<Item = (&'t PathBuf, &'t Vec<u8>, &'t Vec<u8>)> {
+        self.0.iter().zip(new.0.values()).filter(|((_, old), new)| old != new).map(|((path, old), new)| (path, old, new))
+    }
+
+    pub(super) fn diff(&self, new: &Self, here: &Path, redactor: &Redactor) -> String {
+        let of_file = |(path, old, new): (&PathBuf, &Vec<u8>, &Vec<u8>)| {
+            let name = crate::manifest::relative(here, path).display().to_string();
+            let [old, new] = [old, new].map(|content| {
+                let text = String::from_utf8_lossy(content);
+                // Comments hold passwords too.
+                redactor.object(&text.as_ref().into());
+                redactor.text(&text)
+            });
+            TextDiff::from_lines(&old, &new).unified_diff().header(&format!("a/{name}"), &format!("b/{name}")).to_string()
+        };
+        self.changes(new).map(of_file).collect()
+    }
+
+    /// Replaces the originals by their versions in `new`: all of them, or none if any file has changed since it was read.
+    pub(super) fn write(&self, new: &Self) -> anyhow::Result<Vec<PathBuf>> {
+        let mut staged = Vec::new();
+        for (path, _, content) in self.changes(new) {
+            let stage = || -> io::Result<_> {
+                let real = path.canonicalize()?;
+                // A rename would replace a file that may not be written.
+                let metadata = fs::File::options().append(true).open(&real)?.metadata()?;
+                let mut file = tempfile::NamedTempFile::new_in(real.parent().unwrap_or(Path::new("/")))?;
+                file.write_all(content)?;
+                file.as_file().set_permissions(metadata.permissions())?;
+                Ok((path.clone(), real, file))
+            };
+            staged.push(stage().with_context(|| format!("cannot write {}; no file was changed", path.display()))?);
+        }
+        if let Some((path, _)) = self.0.iter().find(|(path, old)| !staged.is_empty() && fs::read(path).ok().as_ref() != Some(old)) {
+            bail!("{} changed while the fixes were tested; no file was changed. Run fix again", path.display());
+        }
+        staged.into_iter().map(|(path, real, file)| file.persist(real).map(|_| path).context("cannot replace a file")).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::Place;
+
+    #[test]
+    fn no_file_is_written_if_one_has_changed_meanwhile() -> anyhow::Result<()> {
+        let folder = tempfile::tempdir()?;
+        let (here, names) = (folder.path(), ["a", "b"]);
+        names.iter().try_for_each(|name| fs::write(here.join(name), "old"))?;
+        let tree = Tree::read(here, [".".into()])?;
+        let edits = names.map(|name| Edit::replace(&Place { line: 1, ..Place::of_file(name) }, "", "old", "new"));
+        let edited = tree.edited(here, &edits).context("edits")?;
+        fs::write(here.join("b"), "the user's")?;
+        assert!(tree.write(&edited).is_err_and(|error| error.to_string().contains("b changed")));
+        assert_eq!((fs::read_to_string(here.join("a"))?.as_str(), fs::read_dir(here)?.count()), ("old", 2));
+        fs::write(here.join("b"), "old")?;
+        assert_eq!((tree.write(&edited)?.len(), fs::read_to_string(here.join("a"))?.as_str()), (2, "new"));
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+//! Runs the manifests as they were before a change and as they are after it, and reports what got worse.
+
+mod coverage;
+mod limits;
+mod moved;
+mod past;
+mod releases;
+mod request;
+mod set;
+mod sets;
+mod tried;
+mod untrusted;
+mod version;
+
+use crate::{
+    manifest::normal,
+    problem::Problem,
+    report::Compared,
+    selection::Choice,
+    target::local::node::Scratch,
+    trust::REMEDY,
+    verdict::{change::Changes, survival::Event},
+    versions::Repository,
+};
+use anyhow::Context as _;
+pub(crate) use request::Request;
+use set::Set;
+use std::path::{Path, PathBuf};
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+use version::Version;
+
+/// What is compared, by the commits' names.
+struct Ends {
+    base: String,
+    head: String,
+}
+
+/// Fills in what the change does. It leaves the current folder in a copy that is gone.
+pub(crate) fn compare(
+    mut asked: Request<'_>,
+    runtime: &Runtime,
+    cancel: &CancellationToken,
+    compared: &mut Compared,
+) -> Result<(), Problem> {
+    if asked.what.reads_standard_input() {
+        return Err(Problem::usage("gate takes both versions of the manifests from git; name their path instead of `-`"));
+    }
+    let here = asked.here;
+    let repository = Repository::of(here).map_err(anyhow::Error::from)?;
+    let ends = ends(&asked, &repository, compared)?;
+    let changed = repository.changed(&ends.base, &ends.head).map_err(anyhow::Error::from)?;
+    // Without a name the whole repository is meant, wherever the user stands.
+    if !asked.what.names_given().is_empty() || asked.config.is_some() {
+        compared.folder.clone_from(&repository.below);
+    }
+    // Each version has its own copy of every file of the repository, however the user names it.
+    let in_version = |path: &Path| {
+        let whole = normal(&here.join(path));
+        let is_meant_from_here = path.is_relative() && (compared.folder == repository.below || !whole.exists());
+        match whole.strip_prefix(&repository.top) {
+            Ok(below) if !is_meant_from_here => {
+                compared.folder.iter().map(|_| Path::new("..")).chain([below, ".".as_ref()]).collect::<PathBuf>().components().collect()
+            }
+            Err(_) if whole.exists() => whole,
+            _ => path.to_owned(),
+        }
+    };
+    (asked.what, asked.config) = (asked.what.with_paths(in_version), asked.config.as_deref().map(in_version));
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let scratch = Scratch::create().context("there is no temporary folder")?;
+    let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+    let version = |side, id| Version::write(&repository, id, side, &folder, &compared.folder).map_err(anyhow::Error::from);
+    let versions = [version(0, &ends.base)?, version(1, &ends.head)?];
+    test(&asked, runtime, cancel, versions, &changed, &mut compared.changes)
+}
+
+/// The commits, and in the report their names as a reader knows them.
+fn ends(asked: &Request<'_>, repository: &Repository, compared: &mut Compared) -> Result<Ends, Problem> {
+    if asked.staged && asked.base == "HEAD" && repository.is_new() {
+        compared.base = "nothing: this is the first commit".into();
+        compared.head = "what is staged".into();
+        let [base, head] = [repository.nothing(), repository.staged()].map(|id| id.map_err(anyhow::Error::from));
+        return Ok(Ends { base: base?, head: head? });
+    }
+    let named = repository.commit(asked.base).map_err(anyhow::Error::from)?;
+    let commit = repository.commit("HEAD").map_err(anyhow::Error::from)?;
+    let short = |id: &str| id.chars().take(9).collect::<String>();
+    // What others have done to the base since is no part of this change.
+    let fork = repository.fork(&named, &commit);
+    if fork.is_none() {
+        compared.changes.remarks.push(format!(
+                "git does not know where this change begins, so it is compared with {} as it is now: a clone with the whole history tells (`fetch-depth: 0`)",
+                asked.base
+            ));
+    }
+    let base = fork.unwrap_or(named);
+    compared.base = format!("{} ({})", asked.base, short(&base));
+    if asked.staged {
+        compared.head = "what is staged".into();
+        return Ok(Ends { base, head: repository.staged().map_err(anyhow::Error::from)? });
+    }
+    let uncommitted = repository.uncommitted().map_err(anyhow::Error::from)?;
+    if uncommitted > 0 {
+        let files = if uncommitted == 1 { "1 file has".to_owned() } else { format!("{uncommitted} files have") };
+        compared.changes.remarks.push(format!("{files} changes that are not committed and were not tested"));
+    }
+    compared.head = format!("HEAD ({})", short(&commit));
+    Ok(Ends { base, head: commit })
+}
+
+fn test(
+    asked: &Request<'_>,
+    runtime: &Runtime,
+    cancel: &CancellationToken,
+    mut versions: [Version; 2],
+    changed: &[PathBuf],
+    changes: &mut Changes,
+) -> Result<(), Problem> {
+    let configs = versions.each_ref().map(|version| version.enter().and_then(|()| asked.config()));
+    let [old, new] = configs;
+    let (old, new) = (old?, new?);
+    if !asked.trust_change {
+        untrusted::confine(&mut versions, asked, &old, asked.variables, changes)?;
+    }
+    let sets = sets::sets(runtime, asked, &mut versions, changed, changes)?;
+    untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
+    let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
+    if sets.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
+    (asked.tell)(&format!("testing {} before and after the change", names.join(", ")));
+    let Some(verdicts) = runtime.block_on(cancel.run_until_cancelled(tried::all(&versions, &sets, asked))) else {
+        return Err(Problem::interrupted());
+    };
+    for (set, [before, mut after, mut upgrade]) in sets.iter().zip(verdicts?) {
+        // An entry that the base already has was written for an earlier change.
+        let accepted = new.accept.iter().filter(|entry| !old.accept.contains(entry));
+        let accepted: Vec<_> =
+            accepted.filter(|entry| entry.path.as_ref().is_none_or(|path| Path::new(&set.name).starts_with(normal(path)))).collect();
+        for verdict in [&mut after, &mut upgrade] {
+            verdict.accept(|id| accepted.iter().find(|entry| entry.finding == id).map(|entry| entry.reason.clone()));
+        }
+        changes.add(&set.name, &before, &after);
+        changes.add_upgrade(&set.name, &before, &upgrade);
+        if asked.events == [Choice::One(Event::Upgrade)] && changes.changes.iter().all(|change| change.system != set.name) {
+            changes.undecided.push(format!("{} changed, and no upgrade could be tried on it; run gate without --event", set.name));
+        }
+        if accepted.iter().all(|entry| entry.finding != "volume-replaced") {
+            changes.undecided.extend(set.claims_at_risk());
+        }
+        let remarks = if after.scenarios.is_empty() { upgrade.remarks } else { after.remarks };
+        let (refusals, remarks): (Vec<_>, Vec<_>) = remarks.into_iter().partition(|remark| remark.contains(REMEDY));
+        changes.undecided.extend(refusals);
+        changes.undecided.extend(set.new_images().filter_map(|image| tried::failed_pull(image, &remarks)));
+        changes.remarks.extend(remarks.into_iter().filter(|remark| !before.remarks.contains(remark) || tried::names_a_stand_in(remark)));
+    }
+    let is_reported = |id: &str| changes.findings.iter().any(|reported| reported.finding.id == id && reported.finding.accepted.is_none());
+    let stale = new.accept.iter().filter(|entry| old.accept.contains(entry) && is_reported(&entry.finding));
+    let stale: Vec<String> =
+        stale.map(|entry| format!("{} was accepted for an earlier change; edit its reason to accept it again", entry.finding)).collect();
+    changes.remarks.extend(stale);
+    changes.remarks.sort();
+    changes.remarks.dedup();
+    Ok(())
+}

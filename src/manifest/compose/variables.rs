@@ -1,0 +1,131 @@
+//! Compose's syntax for variables: `${NAME:-default}` in values, and env files.
+
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// Defaults nest no deeper in any real file.
+const MAX_DEPTH: usize = 32;
+
+/// Fills in the variables of a text. `unset` gets the name of one that has neither a value nor a default, and the text before it.
+pub(super) fn interpolate(text: &str, variables: &Variables, unset: &mut dyn FnMut(&str, &str) -> String) -> String {
+    let mut filled = String::new();
+    fill(text, variables, unset, &mut filled, 0);
+    filled
+}
+
+/// Calls `each` for every text of a value.
+pub(super) fn strings_mut(value: &mut Value, each: &mut dyn FnMut(&mut String)) {
+    match value {
+        Value::String(text) => each(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| strings_mut(item, each)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| strings_mut(field, each)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+fn name_length(text: &str) -> usize {
+    let length = text.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(text.len());
+    if text.starts_with(|first: char| first.is_ascii_digit()) { 0 } else { length }
+}
+
+/// The text between `{` at the start and the brace that closes it, and the rest.
+fn braced(text: &str) -> Option<(&str, &str)> {
+    let (inner, mut depth) = (text.strip_prefix('{')?, 1);
+    let closes = |letter| {
+        depth += i32::from(letter == '{') - i32::from(letter == '}');
+        depth == 0
+    };
+    inner.find(closes).map(|end| (&inner[..end], &inner[end + 1..]))
+}
+
+fn fill(mut rest: &str, variables: &Variables, unset: &mut dyn FnMut(&str, &str) -> String, filled: &mut String, depth: usize) {
+    while let Some((before, after)) = rest.split_once('$') {
+        filled.push_str(before);
+        let expression;
+        (expression, rest) = match braced(after) {
+            Some(split) => split,
+            // Compose refuses a brace that is not closed.
+            None if after.starts_with('{') => return filled.extend(["$", after]),
+            None => after.split_at(name_length(after)),
+        };
+        let (name, form) = expression.split_at(name_length(expression));
+        if name.is_empty() {
+            rest = after.strip_prefix('$').unwrap_or(after);
+            filled.push('$');
+            continue;
+        }
+        let value = variables.get(name).filter(|value| !value.is_empty() || !form.starts_with(':'));
+        match (form.trim_start_matches(':').split_at_checked(1), value) {
+            (Some(("-", operand)), None) | (Some(("+", operand)), Some(_)) if depth < MAX_DEPTH => {
+                fill(operand, variables, unset, filled, depth + 1);
+            }
+            (Some(("+", _)), _) => {}
+            (_, Some(value)) => filled.push_str(value),
+            (_, None) => filled.push_str(&unset(name, filled)),
+        }
+    }
+    filled.push_str(rest);
+}
+
+/// The variables of an env file. Its values may use earlier ones, and those of `outer`.
+pub(super) fn of_env_file(text: &str, outer: &Variables) -> Variables {
+    let (mut known, mut own) = (outer.clone(), Variables::new());
+    for line in text.lines().map(|line| line.trim_start_matches('\u{feff}').trim()) {
+        let line = line.strip_prefix("export ").unwrap_or(line);
+        let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with('#')) else { continue };
+        let filled = |text: &str| interpolate(text, &known, &mut |_, _| String::new());
+        let value = match value.trim_start().split_at_checked(1) {
+            Some(("'", rest)) => quoted(rest, '\'').replace("\\'", "'"),
+            Some(("\"", rest)) => filled(&quoted(rest, '"').replace("\\\"", "\"").replace("\\n", "\n").replace("\\$", "$$")),
+            _ => filled(value.split(" #").next().unwrap_or(value).trim()),
+        };
+        known.entry(name.trim().to_owned()).or_insert_with(|| value.clone());
+        own.insert(name.trim().to_owned(), value);
+    }
+    own
+}
+
+/// The text up to the first quote that is not escaped.
+fn quoted(text: &str, quote: char) -> &str {
+    text.match_indices(quote).find(|(at, _)| !text[..*at].ends_with('\\')).map_or(text, |(at, _)| &text[..at])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use rstest::rstest;
+
+    fn filled(text: &str) -> String {
+        let variables = [("A", "a"), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        interpolate(text, &variables, &mut |name, _| format!("<{name}>"))
+    }
+
+    #[rstest]
+    #[case("$A ${A}x $$A $1 $(A) $", "a ax $A $1 $(A) $")]
+    #[case("${EMPTY:-b} ${EMPTY-b} ${B-${A}} ${B:-${C:-c}}", "b  a c")]
+    #[case("${A:+b} ${EMPTY:+b} ${EMPTY+b} ${B+b}", "b  b ")]
+    #[case("$B ${B:?set it} ${EMPTY:?} ${EMPTY?}", "<B> <B> <EMPTY> ")]
+    fn each_form_of_the_specification_is_filled_in(#[case] text: &str, #[case] expected: &str) {
+        assert_eq!(filled(text), expected);
+    }
+
+    #[test]
+    fn an_env_file_has_quotes_comments_and_earlier_variables() {
+        let text = "\u{feff}# note\r\nexport A = 1 # one\r\nB='$A # b'\r\nC=\"${A}\\\"\" # c\r\nD=x#y\r\nE\r\n";
+        let variables: Vec<String> = of_env_file(text, &Variables::new()).into_iter().map(|(name, value)| name + "=" + &value).collect();
+        assert_eq!(variables, ["A=1", "B=$A # b", "C=1\"", "D=x#y"]);
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded(512))]
+
+        #[test]
+        fn doubled_signs_keep_any_text_as_it_is(text in "[${}:+?ABé -]{0,16}") {
+            filled(&text);
+            prop_assert_eq!(filled(&text.replace('$', "$$")), text);
+        }
+    }
+}

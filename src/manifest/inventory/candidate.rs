@@ -1,0 +1,191 @@
+//! What may be a deployment: the files that are loaded together, and the arguments that name them.
+
+use super::{Deployment, same};
+use crate::manifest::{
+    Index, ManifestError, ManifestSet, Object, Releases, Roles, compose,
+    concern::{has_redis_below, mentions_redis},
+    files,
+    kustomization::Kustomization,
+    load::blocking,
+    plan::{Plan, is_chart},
+    release::{Release, chart_of_values},
+    sources::{sources, sources_of_plan},
+    untested::unknown_servers,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::{Path, PathBuf},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Kustomization,
+    Chart,
+    Compose,
+    Manifests,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Kustomization => "kustomization",
+            Self::Chart => "chart",
+            Self::Compose => "compose",
+            Self::Manifests => "manifests",
+        })
+    }
+}
+
+/// When a candidate is loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Own,
+    /// A kustomization above includes it: only if that one fails.
+    Part,
+    /// Overlays build on it: only if one of them fails.
+    Base,
+    /// A Flux, Argo CD or helmfile release names it: only if it is not read for that release.
+    Declared,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) kind: Kind,
+    /// Only Compose has several, in the order of `-f`.
+    pub(crate) paths: Vec<PathBuf>,
+    /// Files outside the path with objects that its Redis needs.
+    pub(crate) with: Vec<PathBuf>,
+    pub(super) role: Role,
+    /// What is read of the path; `None` for all of it.
+    pub(super) plan: Option<Plan>,
+}
+
+impl Candidate {
+    /// The path as one set.
+    pub(crate) fn named(path: &Path) -> Self {
+        let kind = if compose::is_compose_file(path) {
+            Kind::Compose
+        } else if files::is_kustomization_file(path) || files::kustomization_in(path).is_some() {
+            Kind::Kustomization
+        } else if is_chart(path) || path.ends_with("Chart.yaml") || Release::named(path).is_some() {
+            Kind::Chart
+        } else {
+            Kind::Manifests
+        };
+        Self::of(kind, path)
+    }
+
+    pub(super) fn of(kind: Kind, path: &Path) -> Self {
+        Self { kind, paths: vec![path.to_owned()], with: Vec::new(), role: Role::Own, plan: None }
+    }
+
+    pub(super) fn of_compose(paths: Vec<PathBuf>) -> Self {
+        Self { paths, ..Self::of(Kind::Compose, Path::new("")) }
+    }
+
+    /// The path that tells it from others. Of Compose files that is the last one, unless Docker Compose adds that by itself.
+    pub(crate) fn path(&self) -> &Path {
+        match self.paths.as_slice() {
+            [first, last] if compose::override_of(first).is_some_and(|file| files::normal(&file) == files::normal(last)) => first,
+            paths => paths.last().map_or(Path::new(""), PathBuf::as_path),
+        }
+    }
+
+    pub(crate) fn name(&self) -> String {
+        argument(self.path())
+    }
+
+    /// The arguments by which `check`, `verify` and `fix` take it alone.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let with = self.with.iter().flat_map(|file| ["--with".to_owned(), argument(file)]);
+        self.paths.iter().map(|path| argument(path)).chain(with).collect()
+    }
+
+    /// The path as others refer to it: a kustomization and a chart by their folders.
+    pub(super) fn folder(&self) -> PathBuf {
+        let path = self.path();
+        files::normal(&if files::is_kustomization_file(path) || path.ends_with("Chart.yaml") {
+            path.with_file_name("")
+        } else {
+            path.to_owned()
+        })
+    }
+
+    pub(super) fn depth(&self) -> usize {
+        self.folder().components().count()
+    }
+
+    pub(super) fn chart_of_values(&self) -> Option<PathBuf> {
+        chart_of_values(self.path()).filter(|_| self.kind == Kind::Chart).map(files::normal)
+    }
+
+    /// The folders that a kustomization builds on.
+    pub(super) fn parts(&self) -> Vec<PathBuf> {
+        let kustomization = Kustomization::read(&self.folder()).ok().flatten().filter(|_| self.kind == Kind::Kustomization);
+        kustomization.map(|kustomization| kustomization.bases()).unwrap_or_default()
+    }
+
+    /// Whether all that it would read is among these normal paths.
+    pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
+        match self.plan.as_ref().filter(|plan| self.kind == Kind::Manifests && !plan.files.is_empty()) {
+            Some(plan) => plan.files.iter().filter(|file| !self.with.contains(file)).all(|file| paths.contains(&files::normal(file))),
+            None => paths.contains(&self.folder()),
+        }
+    }
+
+    /// The files and folders that loading reads.
+    pub(crate) fn sources(&self) -> BTreeSet<PathBuf> {
+        match &self.plan {
+            Some(plan) => sources_of_plan(self.path(), plan.clone()),
+            None if self.paths.len() > 1 => compose::sources(&self.paths).iter().map(|path| files::normal(path)).collect(),
+            None => sources(self.path()),
+        }
+    }
+
+    /// Whether its files say something about a Redis server, for one that cannot be loaded.
+    pub(super) fn may_have_redis(&self) -> bool {
+        let bases = Kustomization::read_all(&self.folder()).unwrap_or_default();
+        let is_remote_redis = |one: &Kustomization| one.has_remote_base() && mentions_redis(&one.object.json["resources"].to_string());
+        matches!(self.kind, Kind::Manifests | Kind::Compose)
+            || bases.iter().any(is_remote_redis)
+            || self.kind == Kind::Chart && has_redis_below(&self.chart_of_values().unwrap_or_else(|| self.folder()))
+            || self.sources().iter().any(|source| has_redis_below(source))
+    }
+
+    pub(super) fn take_parsed(&self, parsed: &mut BTreeMap<PathBuf, ManifestSet>) -> BTreeMap<PathBuf, ManifestSet> {
+        self.plan.iter().flat_map(|plan| &plan.files).filter_map(|file| parsed.remove_entry(file)).collect()
+    }
+
+    /// Reads its files as they are now, from the current folder.
+    pub(crate) async fn load(&self) -> Deployment {
+        self.clone().load_parsed(BTreeMap::new()).await
+    }
+
+    pub(super) async fn load_parsed(self, parsed: BTreeMap<PathBuf, ManifestSet>) -> Deployment {
+        let (mut loaded, mut redis, mut fingerprint) = (Box::pin(self.read(parsed)).await, Vec::new(), None);
+        if let Ok((set, releases)) = &mut loaded {
+            let index = Index::of(set);
+            let roles = Roles::of_index(&index);
+            releases.untested.extend(unknown_servers(&index, &roles));
+            redis = roles.redis.iter().filter_map(|redis| index.get(&redis.server.id.workload)).map(Object::subject).collect();
+            fingerprint = roles.servers().next().map(|_| same::fingerprint(&index, &roles, &releases.untested));
+        }
+        Deployment { name: self.name(), candidate: self, loaded, redis, same: Vec::new(), fingerprint }
+    }
+
+    async fn read(&self, parsed: BTreeMap<PathBuf, ManifestSet>) -> Result<(ManifestSet, Releases), ManifestError> {
+        match (&self.plan, self.paths.clone()) {
+            (Some(plan), _) => ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }).await,
+            (None, paths) if paths.len() > 1 => blocking(self.path(), move || ManifestSet::of_compose(&paths, String::new())).await,
+            (None, _) => ManifestSet::load_without_roles(self.path()).await,
+        }
+    }
+}
+
+/// A path as one would type it. One that looks like the name of a system or a flag keeps its `./`.
+fn argument(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = |rest: &&str| !rest.is_empty() && !rest.starts_with('-') && (rest.contains(['/', '.']));
+    text.strip_prefix("./").filter(is_plain).unwrap_or(&text).to_owned()
+}

@@ -1,0 +1,277 @@
+//! Finds the deployments with a Redis below a path. `list`, `check`, `verify`, `fix` and `gate` all start here.
+
+mod candidate;
+mod plain;
+mod projects;
+mod rendered;
+mod same;
+mod scan;
+mod walk;
+
+use self::{candidate::Role, scan::Scan};
+use super::{ChartOptions, ManifestError, ManifestSet, Releases, Untested, files};
+pub(crate) use candidate::{Candidate, Kind};
+use futures::{StreamExt as _, stream};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+/// Candidates that are rendered at the same time.
+const AT_ONCE: usize = 4;
+
+/// Manifests that are applied together and have a Redis, or may have one.
+#[derive(Debug)]
+pub(crate) struct Deployment {
+    /// The path that the user gave, if this is all that it holds; otherwise the candidate's name.
+    pub(crate) name: String,
+    pub(crate) candidate: Candidate,
+    /// `Releases::untested` has everything in it that cannot run.
+    pub(crate) loaded: Result<(ManifestSet, Releases), ManifestError>,
+    /// `Deployment shop/redis`, or `service redis` for Compose.
+    pub(crate) redis: Vec<String>,
+    /// Other overlays that give the same Redis.
+    pub(crate) same: Vec<Candidate>,
+    /// Equal for those.
+    fingerprint: Option<String>,
+}
+
+/// What some paths hold.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    pub(crate) deployments: Vec<Deployment>,
+    /// What was passed over, and why.
+    pub(crate) remarks: Vec<String>,
+    /// For each path without a Redis, what was looked at.
+    pub(crate) without_redis: Vec<String>,
+}
+
+impl Inventory {
+    /// # Errors
+    /// A path does not exist, or one of its folders cannot be read.
+    pub(crate) async fn of(paths: &[PathBuf]) -> Result<Self, ManifestError> {
+        let mut inventory = Self::default();
+        for group in projects::merged(paths) {
+            inventory.add(&group, Scan::of_given(&group)?).await?;
+        }
+        Ok(inventory)
+    }
+
+    async fn add(&mut self, given: &[PathBuf], mut scan: Scan) -> Result<(), ManifestError> {
+        let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
+        let (mut found, is_named) = (load_all(&mut scan).await, scan.is_named);
+        let is_unrelated = |deployment: &mut Deployment| match &deployment.loaded {
+            Err(error) if !is_named => matches!(error, ManifestError::Empty { .. }) || !deployment.candidate.may_have_redis(),
+            _ => false,
+        };
+        let unrelated = found.extract_if(.., is_unrelated).filter_map(|deployment| deployment.loaded.err());
+        scan.skipped.extend(unrelated.filter(|error| !matches!(error, ManifestError::Empty { .. })).map(|error| error.to_string()));
+        if let Some(missing) = found.extract_if(.., |one| matches!(one.loaded, Err(ManifestError::Missing { .. }))).next() {
+            return missing.loaded.map(drop);
+        }
+        let left_out = found.iter().filter_map(|one| one.loaded.as_ref().ok()).flat_map(|(_, releases)| &releases.left_out);
+        let left_out: Vec<String> = left_out.map(|one| format!("{}: {}: {}", one.place, one.subject, one.reason)).collect();
+        let is_turned_off =
+            |one: &&Deployment| !one.concerns_redis() && one.candidate.kind == Kind::Chart && one.candidate.may_have_redis();
+        let turned_off = found.iter().filter(is_turned_off);
+        let turned_off = turned_off.map(|one| format!("the values of {} turn its Redis off; to test it, add --values FILE", one.name));
+        let turned_off: Vec<String> = turned_off.collect();
+        // The files of `--with` may have the Redis.
+        found.retain(|one| one.concerns_redis() || is_named && ChartOptions::has_other_files());
+        let is_sole = found.len() == 1;
+        for deployment in found.iter_mut().filter(|_| !is_named) {
+            deployment.call_untested_if(|error| !is_sole || is_of_this_machine(error));
+        }
+        let mut found = same::without_copies(found);
+        match found.as_mut_slice() {
+            [] => {
+                scan.skipped.extend(left_out);
+                self.without_redis
+                    .push([scan.without_redis(&name)].iter().chain(turned_off.first()).cloned().collect::<Vec<_>>().join("; "));
+            }
+            [sole] if sole.same.is_empty() => sole.name = name,
+            _ => {}
+        }
+        self.deployments.append(&mut found);
+        self.remarks.extend(
+            scan.skipped.iter().map(|reason| format!("skipped, because it has nothing to do with Redis: {reason}")).chain(turned_off),
+        );
+        Ok(())
+    }
+}
+
+/// Whether the manifests may be right, and only cannot be rendered here.
+fn is_of_this_machine(error: &ManifestError) -> bool {
+    match error {
+        ManifestError::Kustomize { words, .. } => ["plugin", "git ", "://", "security;"].iter().any(|word| words.contains(word)),
+        error => matches!(error, ManifestError::Release { .. } | ManifestError::Chart { .. } | ManifestError::NoKustomize { .. }),
+    }
+}
+
+/// Loads the candidates, and of those that another one applies only what that one could not read.
+async fn load_all(scan: &mut Scan) -> Vec<Deployment> {
+    let (mut open, mut found) = (std::mem::take(&mut scan.candidates), Vec::<Deployment>::new());
+    let mut wave: Vec<Candidate> = open.extract_if(.., |candidate| candidate.role == Role::Own).collect();
+    loop {
+        let loading: Vec<_> = wave.into_iter().map(|candidate| (candidate.take_parsed(&mut scan.parsed), candidate)).collect();
+        let loading = stream::iter(loading).map(|(parsed, candidate)| candidate.load_parsed(parsed));
+        let loaded: Vec<Deployment> = loading.buffered(AT_ONCE).collect().await;
+        // One broken part must not hide the others.
+        let parts: BTreeSet<PathBuf> = loaded.iter().filter(|one| one.loaded.is_err()).flat_map(|one| one.candidate.parts()).collect();
+        found.extend(loaded);
+        let applied = applied(&found);
+        open.retain(|candidate| !candidate.is_among(&applied));
+        // A folder comes before those that it may lead to.
+        let deferred = open.iter().filter(|candidate| candidate.role == Role::Declared && !ChartOptions::selects_releases());
+        let depth = deferred.map(Candidate::depth).min();
+        let is_next = |candidate: &mut Candidate| match candidate.role {
+            Role::Declared => Some(candidate.depth()) == depth,
+            _ => parts.contains(&candidate.folder()),
+        };
+        wave = open.extract_if(.., is_next).collect();
+        if wave.is_empty() {
+            found.retain(|one| !one.candidate.is_among(&applied) || one.applies_itself());
+            return settled(found);
+        }
+    }
+}
+
+/// The kustomizations, charts and files that were read for a declared release.
+fn applied(found: &[Deployment]) -> BTreeSet<PathBuf> {
+    let releases = found.iter().filter_map(|deployment| deployment.loaded.as_ref().ok()).map(|(_, releases)| releases);
+    releases.flat_map(|releases| releases.followed.iter().chain(&releases.used)).cloned().collect()
+}
+
+/// Drops a failure that another deployment answers or reports.
+fn settled(mut found: Vec<Deployment>) -> Vec<Deployment> {
+    let folders: BTreeSet<PathBuf> = found.iter().map(|one| one.candidate.folder()).collect();
+    let with_values = found.iter().filter_map(|one| one.candidate.chart_of_values());
+    let with_values: BTreeSet<PathBuf> = with_values.collect();
+    // A chart may need the values of its environments.
+    found.retain(|one| one.loaded.is_ok() || !with_values.contains(&one.candidate.folder()));
+    for (_, releases) in found.iter_mut().filter_map(|one| one.loaded.as_mut().ok()) {
+        let is_read_alone =
+            |untested: &Untested| releases.unread.iter().any(|(folder, of)| *of == untested.subject && folders.contains(folder));
+        releases.untested = releases.untested.iter().filter(|untested| !is_read_alone(untested)).cloned().collect();
+    }
+    found.sort_by(|one, other| one.candidate.paths.cmp(&other.candidate.paths));
+    found
+}
+
+impl Deployment {
+    fn concerns_redis(&self) -> bool {
+        match &self.loaded {
+            Ok((_, releases)) => self.fingerprint.is_some() || !releases.untested.is_empty(),
+            Err(_) => true,
+        }
+    }
+
+    fn applies_itself(&self) -> bool {
+        self.candidate.is_among(&applied(std::slice::from_ref(self)))
+    }
+
+    fn call_untested_if(&mut self, is_untested: impl Fn(&ManifestError) -> bool) {
+        let Some(error) = self.loaded.as_ref().err().filter(|error| is_untested(error)) else { return };
+        let (place, reason) = (error.place(), error.to_string());
+        let reason = reason.strip_prefix(&format!("{place}: ")).unwrap_or(&reason).to_owned();
+        let mut releases = Releases::default();
+        releases.untested.push(Untested {
+            subject: format!("{} {}", self.candidate.kind, self.name),
+            place,
+            fingerprint: reason.clone(),
+            reason,
+        });
+        self.loaded = Ok((ManifestSet::default(), releases));
+    }
+
+    pub(crate) fn has_same_redis(&self, other: &Self) -> bool {
+        self.fingerprint == other.fingerprint
+    }
+
+    /// The files and folders that it is made from.
+    pub(crate) fn sources(&self) -> BTreeSet<PathBuf> {
+        let followed = self.loaded.iter().flat_map(|(_, releases)| &releases.followed).flat_map(|path| super::sources(path));
+        self.same.iter().chain([&self.candidate]).flat_map(Candidate::sources).chain(followed).collect()
+    }
+}
+
+/// What may be a deployment in a repository, before anything is rendered, with every kustomization but bases.
+pub(crate) fn in_repository(top: &Path) -> Result<Vec<Candidate>, ManifestError> {
+    Ok(Scan::of(top, false)?.candidates.into_iter().filter(|candidate| candidate.role != Role::Base).collect())
+}
+
+/// What may be a deployment at each path of a command line. Compose files that are merged come under the last one.
+pub(crate) fn at(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Vec<Candidate>)>, ManifestError> {
+    let of_group = |mut group: Vec<PathBuf>| {
+        let mut candidates = Scan::of_given(&group)?.candidates;
+        candidates.retain(|candidate| matches!(candidate.role, Role::Own | Role::Declared));
+        Ok((group.pop().unwrap_or_default(), candidates))
+    };
+    projects::merged(paths).into_iter().map(of_group).collect()
+}
+
+/// A set that `ManifestSet::load` can read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Found {
+    /// A file, a folder, a kustomization or a chart.
+    pub path: PathBuf,
+    /// The folder or file that holds everything that it is made from.
+    pub home: PathBuf,
+}
+
+/// The kustomizations except for bases, the charts and their environments, the Docker Compose files, and the folders with a Redis or a
+/// release in a file of their own. Kustomizations, charts and releases may turn out to have none.
+///
+/// # Errors
+/// A folder cannot be read.
+pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
+    let found = |candidate: Candidate| {
+        let path = PathBuf::from(candidate.name());
+        let home = if candidate.kind == Kind::Manifests { top.to_owned() } else { super::home(&path) };
+        Found { path: if files::is_kustomization_file(&path) { top.to_owned() } else { path }, home }
+    };
+    let mut all: Vec<Found> = in_repository(top)?.into_iter().map(found).collect();
+    all.sort();
+    Ok(all)
+}
+
+/// Whether a path is one deployment as it stands, so that nothing below it is searched.
+fn is_one_deployment(path: &Path) -> bool {
+    let is_top = path.join(".git").exists() || path.canonicalize().ok() == std::env::current_dir().ok();
+    !path.is_dir() || !is_top && (files::kustomization_in(path).is_some() || super::plan::is_chart(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::{collection::btree_map, prelude::*, sample::select};
+    use std::fs;
+
+    const PATHS: [&str; 8] = ["a.yaml", "b.yaml", "k/a.yaml", "k/b.yaml", "k/x/a.yaml", "k/examples/a.yaml", "l/y/a.yaml", "l/z/a.yaml"];
+    /// A name and what follows the name of the container.
+    const PODS: [(&str, &str); 5] = [
+        ("one", "image: 'redis:7'"),
+        ("two", "image: 'redis:7'"),
+        ("copy", "image: 'redis:7', args: [--replicaof, one, '6379']"),
+        ("web", "image: nginx"),
+        ("broken", "image: 'redis:7', args: ["),
+    ];
+
+    proptest! {
+        #![proptest_config(crate::seeded(64))]
+
+        #[test]
+        fn every_file_with_a_redis_is_in_a_candidate(tree in btree_map(select(&PATHS[..]), select(&PODS[..]), 0..7), is_whole: bool) {
+            let top = tempfile::tempdir()?;
+            for (path, (name, rest)) in &tree {
+                let path = top.path().join(path);
+                fs::create_dir_all(path.with_file_name(""))?;
+                fs::write(path, format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{{name: a, {rest}}}]}}\n"))?;
+            }
+            let read: BTreeSet<PathBuf> = Scan::of(top.path(), is_whole)?.candidates.iter().flat_map(Candidate::sources).collect();
+            for (path, _) in tree.iter().filter(|(_, (name, _))| *name != "web") {
+                prop_assert!(read.contains(&top.path().join(path)), "{path} is not in {read:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Groups the plain manifests of a tree into candidates.
+
+use super::{Candidate, Kind, rendered::Rendered};
+use crate::manifest::{
+    Index, ManifestError, ManifestSet, Object, ObjectKey, Roles,
+    concern::{is_about_redis, mentions_redis},
+    files,
+    plan::{Plan, hints_at_redis},
+    release::declared,
+    untested,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ffi::OsStr,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// Words in the paths of files that are not applied with the others.
+const EXAMPLES: [&str; 9] = ["example", "examples", "sample", "samples", "docs", "test", "tests", "e2e", "fixtures"];
+
+/// What a file does for a deployment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Holds {
+    /// Objects that a Redis may need.
+    Other,
+    /// Replicas or Sentinels, which belong to a master.
+    Followers,
+    Releases,
+    /// A Redis, or what may be one.
+    Redis,
+}
+
+pub(super) struct File {
+    pub(super) path: PathBuf,
+    holds: Holds,
+    /// The objects as they are written, or the text and why it has none.
+    read: Result<ManifestSet, (String, String)>,
+    /// The objects that its Redis needs and it does not have.
+    missing: BTreeSet<ObjectKey>,
+}
+
+impl File {
+    /// `None` for a file that is no manifest.
+    pub(super) fn of(path: &Path, text: Result<String, ManifestError>) -> Option<Self> {
+        let mut set = ManifestSet::default();
+        let (text, error) = match text {
+            Ok(text) if !["kind", "Kind", "apiVersion"].iter().any(|word| text.contains(word)) && !is_about_redis(path, &text) => {
+                return None;
+            }
+            Ok(text) => {
+                let error = set.read_in(&text, &files::normal(path)).err();
+                (text, error)
+            }
+            Err(error @ ManifestError::NotText { .. }) => {
+                (String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned(), Some(error))
+            }
+            Err(error) => (String::new(), Some(error)),
+        };
+        let mut file = Self { path: path.to_owned(), holds: Holds::Other, read: Ok(set), missing: BTreeSet::new() };
+        if let Some(error) = error {
+            // What may not be read may be anything.
+            let is_unknown = matches!(error, ManifestError::Unreadable { .. });
+            let is_named = text.is_empty() && mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
+            file.holds = if is_unknown || is_named || is_about_redis(path, &text) { Holds::Redis } else { Holds::Other };
+            file.read = Err((text, error.to_string()));
+        } else if hints_at_redis(&text) {
+            file.classify();
+        }
+        Some(file)
+    }
+
+    pub(super) fn of_helmfile(path: &Path) -> Self {
+        Self { path: path.to_owned(), holds: Holds::Releases, read: Ok(ManifestSet::default()), missing: BTreeSet::new() }
+    }
+
+    fn classify(&mut self) {
+        let mut set = together([&*self]);
+        let has_operator = !untested::of_operators(&set).is_empty();
+        set.settle();
+        let index = Index::of(&set);
+        let roles = Roles::of_index(&index);
+        // A patch that no kustomization lists is not applied.
+        let is_patch = self.path.file_name().is_some_and(|name| name.to_string_lossy().contains("patch"));
+        self.holds = match () {
+            () if is_patch && set.workloads().all(|workload| workload.object.at("/spec/selector").is_none()) => Holds::Other,
+            () if has_operator || roles.redis.iter().any(|redis| !redis.replicates) => Holds::Redis,
+            () if !untested::unknown_servers(&index, &roles).is_empty() => Holds::Redis,
+            () if roles.servers().next().is_some() => Holds::Followers,
+            () if !declared(&set.objects, &[]).is_empty() => Holds::Releases,
+            () => Holds::Other,
+        };
+        if self.has_redis() {
+            self.missing = set.relevant(&roles).missing;
+        }
+    }
+
+    pub(super) fn has_redis(&self) -> bool {
+        matches!(self.holds, Holds::Redis | Holds::Followers)
+    }
+
+    /// Whether it only adds objects to the deployment of another file.
+    pub(super) fn is_bystander(&self) -> bool {
+        self.holds == Holds::Other
+    }
+
+    pub(super) fn into_parsed(self) -> Option<(PathBuf, ManifestSet)> {
+        Some((self.path, self.read.ok()?))
+    }
+
+    fn keys(&self) -> impl Iterator<Item = ObjectKey> {
+        let objects = self.read.iter().flat_map(|set| &set.objects).filter(|object| object.kind() != "Namespace");
+        objects
+            .map(Object::key)
+            .map(|key| ObjectKey { namespace: if key.namespace.is_empty() { "default".into() } else { key.namespace }, ..key })
+    }
+}
+
+fn together<'f>(files: impl IntoIterator<Item = &'f File>) -> ManifestSet {
+    let objects = files.into_iter().flat_map(|file| &file.read).flat_map(|set| set.objects.iter().cloned());
+    ManifestSet { objects: objects.collect(), remarks: Vec::new() }
+}
+
+pub(super) fn is_example(top: &Path, file: &Path) -> bool {
+    let below = file.strip_prefix(top).unwrap_or(file).to_string_lossy().to_lowercase();
+    below.split(['/', '.', '-', '_']).any(|word| EXAMPLES.contains(&word))
+}
+
+/// Takes out the broken files that define nothing that a Redis needs, and returns why each cannot be read.
+pub(super) fn remove_unrelated(files: &mut Vec<File>) -> Vec<String> {
+    let needed: BTreeSet<(String, String)> =
+        files.iter().flat_map(|file| &file.missing).map(|key| (key.kind.clone(), key.name.clone())).collect();
+    let is_needed = |text: &str| {
+        let has = |line: String| text.lines().any(|own| own.replace(['"', '\''], "").contains(&line));
+        needed.iter().any(|(kind, name)| has(format!("kind: {kind}")) && has(format!("name: {name}")))
+    };
+    let is_unrelated = |file: &mut File| file.is_bystander() && file.read.as_ref().is_err_and(|(text, _)| !is_needed(text));
+    files.extract_if(.., is_unrelated).filter_map(|file| file.read.err()).map(|(_, reason)| reason).collect()
+}
+
+/// Whether one file or subfolder has every Redis and release.
+pub(super) fn is_in_one_part(top: &Path, files: &[File]) -> bool {
+    let parts = files.iter().filter(|file| !file.is_bystander()).filter_map(|file| file.path.strip_prefix(top).ok()?.iter().next());
+    parts.collect::<BTreeSet<_>>().len() == 1
+}
+
+/// The candidates among files that are sorted by their paths.
+pub(super) fn candidates(top: &Path, files: &[File], rendered: &Rendered<'_>, is_whole: bool) -> Vec<Candidate> {
+    let mut grouping = Grouping { top, rendered, is_whole, owners: HashMap::new(), found: Vec::new() };
+    for file in files.iter().filter(|file| file.is_bystander()) {
+        file.keys().for_each(|key| grouping.owners.entry(key).or_default().push(file));
+    }
+    grouping.folder(top, files);
+    grouping.found
+}
+
+struct Grouping<'a> {
+    top: &'a Path,
+    rendered: &'a Rendered<'a>,
+    is_whole: bool,
+    /// The files without a Redis that define each object.
+    owners: HashMap<ObjectKey, Vec<&'a File>>,
+    found: Vec<Candidate>,
+}
+
+impl<'a> Grouping<'a> {
+    /// Makes one candidate of a folder if its files belong together, and otherwise looks at its parts.
+    fn folder(&mut self, folder: &Path, files: &'a [File]) {
+        if files.iter().all(File::is_bystander) {
+            return;
+        }
+        let part_of = |file: &File| file.path.strip_prefix(folder).ok().and_then(|below| below.iter().next()).map(|name| folder.join(name));
+        let (direct, below): (Vec<&[File]>, Vec<&[File]>) =
+            files.chunk_by(|one, other| part_of(one) == part_of(other)).partition(|part| part[0].path.parent() == Some(folder));
+        let direct: Vec<&File> = direct.into_iter().flatten().collect();
+        let leads = |file: &File| matches!(file.holds, Holds::Redis | Holds::Releases);
+        let is_one = match folder == self.top {
+            true => self.is_whole,
+            // The only part with any files is named instead.
+            false if direct.is_empty() && below.len() == 1 => false,
+            false => direct.iter().any(|file| leads(file)) || below.iter().filter(|part| part.iter().any(leads)).count() <= 1,
+        };
+        let is_hidden = |name: &OsStr| name.to_string_lossy().starts_with('.');
+        let has_hidden =
+            files.iter().filter_map(|file| file.path.parent()?.strip_prefix(folder).ok()).any(|below| below.iter().any(is_hidden));
+        // An example is no part of what lies beside it.
+        let has_redis_in_examples = files.iter().any(|file| !file.is_bystander() && is_example(folder, &file.path));
+        let applied: Vec<&File> = files
+            .iter()
+            .filter(|file| has_redis_in_examples || file.path.parent() == Some(folder) || !is_example(folder, &file.path))
+            .collect();
+        if is_one && !has_hidden && self.rendered.is_plain(folder) && !collide(&applied) {
+            return self.add(folder, &applied, &[]);
+        }
+        self.files(&direct);
+        for part in below {
+            self.folder(&part_of(&part[0]).unwrap_or_default(), part);
+        }
+    }
+
+    /// Makes a candidate of each file with a Redis or a release, with what it needs of the files beside it.
+    fn files(&mut self, files: &[&'a File]) {
+        let (leading, mut others): (Vec<&File>, Vec<&File>) =
+            files.iter().partition(|file| matches!(file.holds, Holds::Redis | Holds::Releases));
+        let has_master = leading.iter().any(|file| file.holds == Holds::Redis && file.read.is_ok());
+        let is_alone =
+            |file: &mut &File| file.holds == Holds::Followers && (!has_master || leading.iter().any(|master| collide(&[master, file])));
+        let alone: Vec<&File> = others.extract_if(.., is_alone).collect();
+        let mut taken: BTreeSet<&Path> = BTreeSet::new();
+        for file in leading.iter().chain(&alone) {
+            if !taken.insert(&file.path) {
+                continue;
+            }
+            let mut keys: BTreeSet<ObjectKey> = file.keys().collect();
+            let mut is_new = |other: &&File| {
+                other.keys().all(|key| !keys.contains(&key)) && {
+                    keys.extend(other.keys());
+                    true
+                }
+            };
+            let followers = alone.iter().filter(|other| file.holds == Holds::Followers && !taken.contains(other.path.as_path()));
+            let beside: Vec<&File> = followers.chain(&others).copied().filter(|other| file.has_redis() && is_new(other)).collect();
+            let needed = needed(file, beside);
+            taken.extend(needed.iter().map(|other| other.path.as_path()));
+            self.add(&file.path, &[file], &needed);
+        }
+        for file in others.iter().filter(|file| file.has_redis() && !taken.contains(file.path.as_path())) {
+            self.add(&file.path, &[file], &[]);
+        }
+    }
+
+    fn add(&mut self, path: &Path, own: &[&File], beside: &[&File]) {
+        let files = || own.iter().chain(beside);
+        let defined: BTreeSet<ObjectKey> = files().flat_map(|file| file.keys()).collect();
+        let missing = files().flat_map(|file| &file.missing).filter(|key| !defined.contains(key));
+        let shared = |file: &File| file.path.iter().zip(path).take_while(|(one, other)| one == other).count();
+        let nearest = |key| {
+            let owners = self.owners.get(key).into_iter().flatten().copied().filter(|file| !is_example(self.top, &file.path));
+            let owners: Vec<&File> = owners.filter(|file| file.keys().all(|key| !defined.contains(&key))).collect();
+            let most = owners.iter().map(|file| shared(file)).max();
+            owners.into_iter().filter(|file| Some(shared(file)) == most).collect::<Vec<_>>()
+        };
+        let owners: Vec<Vec<&File>> = missing.map(nearest).collect();
+        // Each environment may have its own version of an object. Its file then names the candidate.
+        let alternatives = owners.iter().find(|owners| owners.len() > 1);
+        for chosen in alternatives.map_or_else(|| vec![None], |files| files.iter().copied().map(Some).collect()) {
+            let is_beside_it = |file: &&&File| chosen.is_some_and(|chosen| chosen.path.parent() == file.path.parent());
+            let is_it = |file: &&&File| chosen.is_some_and(|chosen| chosen.path == file.path);
+            let picked =
+                owners.iter().filter_map(|owners| owners.iter().find(is_it).or(owners.iter().find(is_beside_it)).or(owners.first()));
+            let mut with: BTreeSet<PathBuf> = beside.iter().chain(picked).map(|file| file.path.clone()).collect();
+            let plan = Plan { files: own.iter().map(|file| file.path.clone()).chain(with.iter().cloned()).collect(), ..Plan::default() };
+            if let Some(chosen) = chosen {
+                with.remove(&chosen.path);
+                with.insert(path.to_owned());
+            }
+            let candidate = Candidate::of(Kind::Manifests, chosen.map_or(path, |chosen| &chosen.path));
+            self.found.push(Candidate { with: with.into_iter().collect(), plan: Some(plan), ..candidate });
+        }
+    }
+}
+
+/// Those of the files that have an object which the Redis of `file` needs.
+fn needed<'f>(file: &File, beside: Vec<&'f File>) -> Vec<&'f File> {
+    let mut set = together(beside.iter().copied().chain([file]));
+    set.settle();
+    let index = Index::of(&set);
+    let roles = Roles::of_index(&index);
+    let used = index.relevant(&roles).filter(|_| roles.servers().next().is_some());
+    let used: BTreeSet<&Path> = used.map(|object| object.place.file.as_path()).collect();
+    beside.into_iter().filter(|other| used.contains(files::normal(&other.path).as_path())).collect()
+}
+
+/// Whether the files are alternatives: two of them define the same Redis or release, or two folders the same object of one.
+fn collide(files: &[&File]) -> bool {
+    let needed: BTreeSet<&ObjectKey> = files.iter().flat_map(|file| &file.missing).collect();
+    let mut owners: BTreeMap<ObjectKey, &File> = BTreeMap::new();
+    files.iter().any(|file| {
+        file.keys().any(|key| {
+            let is_config = ["ConfigMap", "Secret", "Service", "PersistentVolumeClaim"].contains(&key.kind.as_str());
+            let is_needed = needed.contains(&key);
+            let first = *owners.entry(key).or_insert(file);
+            let leading = [first, file].iter().filter(|file| !file.is_bystander()).count();
+            let is_apart = first.path.parent() != file.path.parent();
+            first.path != file.path && (leading == 2 && !is_config || is_apart && (leading > 0 || is_needed))
+        })
+    })
+}

@@ -1,0 +1,79 @@
+//! Groups Compose files into projects.
+
+use super::Candidate;
+use crate::manifest::{compose, concern::mentions_redis, files};
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+/// The projects with a Redis among the Compose files of a tree.
+pub(super) fn candidates(found: &[PathBuf]) -> Vec<Candidate> {
+    let overrides: BTreeSet<PathBuf> = found.iter().filter_map(|file| compose::override_of(file)).collect();
+    let defaults: BTreeSet<&PathBuf> = found.iter().filter(|file| compose::has_default_name(file)).collect();
+    let project = |file: &PathBuf| {
+        let own = [Some(file.clone()), compose::override_of(file)].into_iter().flatten();
+        let base = || {
+            let base = base_of(file, found, &defaults)?;
+            (compose::needs_a_base(file) || base.parent() == file.parent() && defaults.contains(base) && compose::only_changes(file, base))
+                .then_some(base)
+        };
+        let paths: Vec<PathBuf> = if defaults.contains(file) {
+            compose::chosen_by_env(file).unwrap_or_else(|| own.collect())
+        } else {
+            base().into_iter().cloned().chain(own).collect()
+        };
+        let sources = compose::sources(&paths);
+        (paths, sources)
+    };
+    let own: Vec<PathBuf> = found.iter().filter(|file| !overrides.contains(*file)).cloned().collect();
+    let mut projects = files::on_all_cores(&own, project);
+    // A file that `COMPOSE_FILE` names does not run alone as well.
+    projects.sort_by_key(|(paths, _)| Reverse(paths.len()));
+    let included = projects.iter().flat_map(|(paths, sources)| {
+        sources.iter().map(|source| files::normal(source)).filter(|source| !paths.iter().any(|path| files::normal(path) == *source))
+    });
+    let included: BTreeSet<PathBuf> = included.collect();
+    let names_redis = |file: &PathBuf| {
+        files::is_manifest_name(file)
+            && files::read_text(file).is_ok_and(|text| mentions_redis(&text) || text.contains("6379") || text.contains("dragonfly"))
+    };
+    let with_redis = projects.into_iter().filter(|(_, sources)| sources.iter().any(names_redis));
+    let candidates = with_redis.map(|(paths, _)| Candidate::of_compose(paths));
+    let mut names = BTreeSet::new();
+    candidates
+        .filter(|one| names.insert(one.folder()))
+        .filter(|one| compose::has_default_name(one.path()) || !included.contains(&one.folder()))
+        .collect()
+}
+
+/// The file that a fragment is most likely given after: the nearest default file, or else one beside it that is complete.
+fn base_of<'f>(fragment: &Path, found: &'f [PathBuf], defaults: &BTreeSet<&'f PathBuf>) -> Option<&'f PathBuf> {
+    let default_in = |folder: &Path| defaults.iter().copied().find(|file| file.parent() == Some(folder));
+    let beside = || found.iter().find(|file| file.parent() == fragment.parent() && !compose::needs_a_base(file));
+    let mut folders = fragment.ancestors().skip(1);
+    let overridden = fragment.file_name().map(|name| fragment.with_file_name(name.to_string_lossy().replace(".override", "")));
+    let overridden = found.iter().find(|file| *file != fragment && Some(*file) == overridden.as_ref());
+    overridden.or_else(|| folders.next().and_then(default_in)).or_else(beside).or_else(|| folders.find_map(default_in))
+}
+
+/// The paths of a command line, with Compose files merged as by `-f A -f B`. A default file in another folder starts a project of its own.
+pub(super) fn merged(paths: &[PathBuf]) -> Vec<Vec<PathBuf>> {
+    let (mut groups, mut project) = (Vec::<Vec<PathBuf>>::new(), None::<usize>);
+    for path in paths {
+        if paths.len() == 1 || !compose::is_compose_file(path) {
+            groups.push(vec![path.clone()]);
+            continue;
+        }
+        let is_beside = |first: &PathBuf| files::normal(first).parent() == files::normal(path).parent();
+        match project.filter(|index| !compose::has_default_name(path) || is_beside(&groups[*index][0])) {
+            Some(index) => groups[index].push(path.clone()),
+            None => {
+                project = Some(groups.len());
+                groups.push(vec![path.clone()]);
+            }
+        }
+    }
+    groups
+}

@@ -1,0 +1,73 @@
+//! Tells whether two overlays give the same Redis, so that it runs once.
+
+use super::{Deployment, Kind};
+use crate::manifest::{Index, Object, Roles, Untested, json::map};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    path::PathBuf,
+    sync::Arc,
+};
+
+/// A hash of what Redis needs, without its clients and without the namespace and the labels that an overlay gives to everything.
+pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested]) -> String {
+    let servers: HashSet<_> = roles.servers().map(|server| &server.id.workload).collect();
+    let clients: HashSet<_> = roles.clients.iter().map(|client| &client.id.workload).filter(|key| !servers.contains(key)).collect();
+    let is_client = |object: &Object| clients.contains(&object.key()) && object.kind() != "Job";
+    let objects: Vec<&Object> = index.relevant(roles).filter(|object| !is_client(object)).collect();
+    let first = objects.first().map(|object| map(&object.json, "/metadata/labels"));
+    let is_common = |(name, value): &(&String, &Value)| objects.iter().all(|object| object.json["metadata"]["labels"][name] == **value);
+    let common: Vec<(&String, &Value)> = first.into_iter().flatten().filter(is_common).collect();
+    let namespaces: BTreeSet<&str> = servers.iter().map(|key| key.namespace.as_str()).collect();
+    let text = |object: &&Object| {
+        let mut json = object.json.clone();
+        remove_labels(&mut json, &common);
+        let Some(namespace) = namespaces.first().filter(|_| namespaces.len() == 1) else { return json.to_string() };
+        if object.kind() == "Namespace" {
+            return json["metadata"]["labels"].to_string();
+        }
+        json.to_string().replace(&format!(r#""namespace":"{namespace}""#), "").replace(&format!(".{namespace}."), "..")
+    };
+    let texts: BTreeSet<String> = objects.iter().map(text).chain(untested.iter().map(|one| one.fingerprint.clone())).collect();
+    format!("{:x}", Sha256::digest(texts.into_iter().collect::<String>()))
+}
+
+fn remove_labels(json: &mut Value, labels: &[(&String, &Value)]) {
+    match json {
+        Value::Array(items) => items.iter_mut().for_each(|item| remove_labels(item, labels)),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                if let Some(own) = value.as_object_mut().filter(|_| ["labels", "matchLabels", "selector"].contains(&key.as_str())) {
+                    own.retain(|name, value| !labels.contains(&(name, value)));
+                }
+                remove_labels(value, labels);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Keeps the first of the deployments that give the same Redis, and names the others in it. Copies that share no file with it stay: each has
+/// its own lines to correct.
+pub(super) fn without_copies(found: Vec<Deployment>) -> Vec<Deployment> {
+    let (mut kept, mut known) = (Vec::<Deployment>::new(), BTreeMap::new());
+    for deployment in found {
+        let key = deployment.fingerprint.clone().map(|fingerprint| (fingerprint, origin(&deployment)));
+        match key.map(|key| *known.entry(key).or_insert(kept.len())) {
+            Some(first) if first < kept.len() => kept[first].same.push(deployment.candidate),
+            _ => kept.push(deployment),
+        }
+    }
+    kept
+}
+
+/// The file that defines its first Redis.
+fn origin(deployment: &Deployment) -> Option<Arc<PathBuf>> {
+    if deployment.candidate.kind == Kind::Compose {
+        return deployment.candidate.paths.first().cloned().map(Arc::new);
+    }
+    let (set, _) = deployment.loaded.as_ref().ok()?;
+    let redis = set.objects.iter().find(|object| deployment.redis.contains(&object.subject()))?;
+    Some(redis.place.file.clone())
+}

@@ -1,0 +1,152 @@
+//! Reads a tree once and sorts its files into candidates. It renders nothing.
+
+use super::{
+    Candidate, Kind,
+    candidate::Role,
+    is_one_deployment,
+    plain::{self, File},
+    projects,
+    rendered::Rendered,
+    walk::walk,
+};
+use crate::manifest::{
+    ChartOptions, ManifestError, ManifestSet, compose,
+    concern::is_compose,
+    files,
+    plan::{Plan, of_chart},
+    release::{Declared, declared, helmfiles_in, is_helmfile, may_declare},
+    yaml,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+#[derive(Default)]
+pub(super) struct Scan {
+    pub(super) candidates: Vec<Candidate>,
+    /// The objects of plain files, so that none is parsed twice.
+    pub(super) parsed: BTreeMap<PathBuf, ManifestSet>,
+    /// Why files that have nothing to do with Redis cannot be read.
+    pub(super) skipped: Vec<String>,
+    /// The user named the one candidate, so its errors are theirs to see.
+    pub(super) is_named: bool,
+    /// How many files, kustomizations, charts and Compose files there are.
+    counts: [usize; 4],
+}
+
+/// What a file turned out to be.
+enum Read {
+    Compose(PathBuf),
+    Plain(File),
+    Other,
+}
+
+impl Scan {
+    /// One path of a command line, or its Compose files that are merged.
+    pub(super) fn of_given(paths: &[PathBuf]) -> Result<Self, ManifestError> {
+        match paths {
+            [path] => Self::of(path, true),
+            _ => Ok(Self::of_one(Candidate::of_compose(paths.to_vec()))),
+        }
+    }
+
+    fn of_one(candidate: Candidate) -> Self {
+        Self { candidates: vec![candidate], is_named: true, ..Self::default() }
+    }
+
+    /// With `is_whole`, the folder itself is a candidate if all its objects can be applied together.
+    pub(super) fn of(top: &Path, is_whole: bool) -> Result<Self, ManifestError> {
+        if is_one_deployment(top) {
+            return Ok(Self::of_one(Candidate::named(top)));
+        }
+        let (tree, ignored) = walk(top, !is_whole || top.join(".git").exists())?;
+        let rendered = Rendered::of(top, &tree);
+        let read = |path: &PathBuf| {
+            let text = files::read_text(path);
+            let declaring = text.as_ref().ok().filter(|text| may_declare(text));
+            let objects = declaring.map(|text| yaml::documents(text, &files::normal(path).into())).unwrap_or_default();
+            let read = match text {
+                Ok(text) if is_compose(&text) && !rendered.is_template(path) || compose::is_named_for_compose(path, &text) => {
+                    if ignored.contains(path) { Read::Other } else { Read::Compose(path.clone()) }
+                }
+                _ if rendered.owns(path) || is_helmfile(path) => Read::Other,
+                text => File::of(path, text).filter(|file| !ignored.contains(path) || file.is_bystander()).map_or(Read::Other, Read::Plain),
+            };
+            (read, objects)
+        };
+        let (mut projects, mut plain, mut declaring) = (Vec::new(), Vec::new(), Vec::new());
+        for (read, objects) in files::on_all_cores(&tree.files, read) {
+            declaring.push(objects);
+            match read {
+                Read::Compose(path) => projects.push(path),
+                Read::Plain(file) => plain.push(file),
+                Read::Other => {}
+            }
+        }
+        let helmfiles = helmfiles_in(top, &tree.files);
+        plain.extend(helmfiles.iter().map(|path| File::of_helmfile(path)));
+        plain.sort_by(|one, other| one.path.cmp(&other.path));
+        let mut scan =
+            Self { counts: [tree.files.len(), tree.kustomizations.len(), rendered.charts.len(), projects.len()], ..Self::default() };
+        scan.skipped = plain::remove_unrelated(&mut plain);
+        scan.candidates = rendered.candidates(top);
+        if !(is_whole && scan.merge(top, &plain)?) {
+            // Beside Compose files, the name of the folder stands for those too.
+            let has_own_name = !projects.is_empty() && plain::is_in_one_part(top, &plain);
+            scan.candidates.extend(plain::candidates(top, &plain, &rendered, is_whole && !has_own_name));
+        }
+        let releases = declaring.iter().flat_map(|objects| declared(objects, &[])).chain(declared(&[], &helmfiles));
+        scan.defer(&releases.collect::<Vec<_>>());
+        scan.candidates.extend(projects::candidates(&projects));
+        if is_whole && scan.candidates.is_empty() && ChartOptions::has_other_files() && !plain.is_empty() {
+            return Ok(Self::of_one(Candidate::named(top)));
+        }
+        scan.parsed = plain.into_iter().filter_map(File::into_parsed).collect();
+        Ok(scan)
+    }
+
+    /// Makes one candidate of the only kustomization or chart and the files beside it, unless those have a Redis of their own.
+    fn merge(&mut self, top: &Path, plain: &[File]) -> Result<bool, ManifestError> {
+        let mut own = self.candidates.iter_mut().filter(|candidate| candidate.role == Role::Own);
+        let (Some(only), None) = (own.next(), own.next()) else { return Ok(false) };
+        let folder = only.path().to_owned();
+        let beside = plain.iter().filter(|file| !file.path.starts_with(&folder) && !plain::is_example(top, &file.path));
+        let beside: Vec<PathBuf> = beside.map(|file| file.path.clone()).collect();
+        let is_left_out = |file: &File| !file.is_bystander() && beside.binary_search(&file.path).is_err();
+        if !folder.is_dir() || beside.is_empty() || plain.iter().any(|file| file.has_redis() || is_left_out(file)) {
+            return Ok(false);
+        }
+        let mut plan = if only.kind == Kind::Chart { of_chart(&folder)? } else { Plan { kustomizations: vec![folder], ..Plan::default() } };
+        plan.files.extend(beside);
+        *only = Candidate { plan: Some(plan), ..Candidate::of(only.kind, top) };
+        Ok(true)
+    }
+
+    /// Marks the candidates that a release in another place installs.
+    fn defer(&mut self, releases: &[Declared]) {
+        let targets = releases.iter().flat_map(|release| release.paths().into_iter().map(|path| (path, &release.place.file)));
+        let targets: BTreeSet<PathBuf> = targets.filter(|(path, file)| !file.starts_with(path)).map(|(path, _)| path).collect();
+        let is_target = |path: &Path| !path.as_os_str().is_empty() && targets.contains(path);
+        for candidate in self.candidates.iter_mut().filter(|candidate| candidate.role != Role::Base) {
+            let folder = candidate.folder();
+            if is_target(&folder) || candidate.role == Role::Own && candidate.kind != Kind::Chart && folder.ancestors().any(is_target) {
+                candidate.role = Role::Declared;
+            }
+        }
+    }
+
+    /// One sentence for a path without a Redis.
+    pub(super) fn without_redis(&self, name: &str) -> String {
+        let counts = self.counts.iter().zip(["YAML or JSON file", "kustomization", "chart", "Compose file"]).enumerate();
+        let counts = counts.filter(|(index, (count, _))| *index == 0 || **count > 0);
+        let counts: Vec<String> =
+            counts.map(|(_, (count, what))| format!("{count} {what}{}", if *count == 1 { "" } else { "s" })).collect();
+        let looked = if self.is_named { "none of its containers runs one".to_owned() } else { format!("looked at {}", counts.join(", ")) };
+        let unread = match self.skipped.as_slice() {
+            [] => String::new(),
+            [first, ..] => format!("; {} could not be read, such as {}", self.skipped.len(), first.lines().next().unwrap_or_default()),
+        };
+        format!("no Redis in {name}: {looked}{unread}")
+    }
+}

@@ -1,0 +1,17 @@
+//! Chooses the remarks that a short report shows.
+
+use super::{listed::SAME, style::plural};
+
+/// A remark with one of these says that what ran is not all that the manifests name.
+const SUBSTITUTES: [&str; 7] =
+    [" turn its Redis off", " in its place", " in the place of ", " in no file", "stand-in", " ran with 1 of its ", SAME];
+const MOST: usize = 8;
+
+/// The remarks that are shown, and a line that counts the others.
+pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
+    let is_shown = |remark: &&String| verbose || SUBSTITUTES.iter().any(|words| remark.contains(words));
+    let mut shown: Vec<String> = remarks.iter().filter(is_shown).take(if verbose { usize::MAX } else { MOST }).cloned().collect();
+    let (others, what) = (remarks.len() - shown.len(), if shown.is_empty() { "remark" } else { "more remark" });
+    shown.extend((others > 0).then(|| format!("{}; -v shows {}", plural(others, what), if others == 1 { "it" } else { "them" })));
+    shown
+}

@@ -1,0 +1,35 @@
+//! What the user says about every Helm chart of a run.
+
+use crate::{config::Config, manifest::ChartOptions, target::image::cache};
+use std::path::PathBuf;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Charts {
+    pub(crate) set: Vec<String>,
+    pub(crate) chart_version: Option<String>,
+    pub(crate) release_name: Option<String>,
+    pub(crate) release_namespace: Option<String>,
+    pub(crate) releases: Vec<String>,
+}
+
+impl Charts {
+    pub(crate) fn options(&self, values: &[PathBuf], with: &[PathBuf], config: &Config) -> ChartOptions {
+        let Self { set, chart_version: version, release_name: name, release_namespace: namespace, releases: only } = self.clone();
+        let (offline, cache) = (config.registries.offline, cache().ok().map(|images| images.with_file_name("charts")));
+        ChartOptions { values: values.to_vec(), set, version, name, namespace, only, with: with.to_vec(), offline, cache }
+    }
+
+    /// The same flags as arguments. For a report, secret values are left out.
+    pub(crate) fn arguments(&self, is_shown: bool) -> Vec<String> {
+        let shown = |set: &String| {
+            let is_secret = ["pass", "secret", "token", "credential", "key", "@"].iter().any(|word| set.to_lowercase().contains(word));
+            set.split_once('=').filter(|_| is_shown && is_secret).map_or_else(|| set.clone(), |(key, _)| format!("{key}=[redacted]"))
+        };
+        let set = self.set.iter().map(|set| ("--set", shown(set)));
+        let single =
+            [("--version", &self.chart_version), ("--release-name", &self.release_name), ("--release-namespace", &self.release_namespace)];
+        let single = single.into_iter().filter_map(|(flag, value)| Some((flag, value.clone()?)));
+        let releases = self.releases.iter().map(|name| ("--release", name.clone()));
+        set.chain(single).chain(releases).flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
+    }
+}

@@ -1,0 +1,110 @@
+//! From the names of a selection to what runs: systems as they are, and of each path its deployments.
+
+use super::{Selection, home::home, near};
+use crate::{
+    case::Subject,
+    config::Config,
+    manifest::{
+        ManifestError,
+        inventory::{Candidate, Deployment, Inventory},
+    },
+    problem::Problem,
+    spec::{BUILT_IN, Document, System, SystemError},
+};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+#[derive(Default)]
+pub(crate) struct Subjects {
+    pub(crate) all: Vec<Arc<Subject>>,
+    /// By a subject's name, the overlays that give the same Redis and do not run.
+    pub(crate) same: BTreeMap<String, Vec<Candidate>>,
+    /// As in [`Inventory`].
+    pub(crate) remarks: Vec<String>,
+    pub(crate) without_redis: Vec<String>,
+}
+
+/// A path that is not there is the user's mistake.
+pub(crate) fn problem_of(error: ManifestError) -> Problem {
+    if matches!(error, ManifestError::Missing { .. }) { Problem::usage(error) } else { anyhow::Error::new(error).into() }
+}
+
+impl Selection {
+    /// # Errors
+    /// A problem with a name, a feature or a folder.
+    pub(crate) async fn subjects(&self, config: &Config, spare: &Path) -> Result<Subjects, Problem> {
+        let is_named = |system: &System| config.systems.contains_key(&system.name) || BUILT_IN.iter().any(|(name, _)| *name == system.name);
+        let (named, of_paths): (Vec<System>, Vec<System>) = self.systems(config, spare)?.into_iter().partition(is_named);
+        let mut subjects = Subjects { all: named.into_iter().map(|system| self.subject(system, config)).collect(), ..Subjects::default() };
+        let paths: Vec<PathBuf> = of_paths.iter().map(|system| system.manifests.clone()).collect();
+        let inventory = Inventory::of(&paths).await.map_err(problem_of)?;
+        if let ([first, second, ..], Some(_)) = (inventory.deployments.as_slice(), &self.old) {
+            return Err(Problem::usage(format!("--from needs exactly one path to upgrade to, such as {} or {}", first.name, second.name)));
+        }
+        for Deployment { name, candidate, loaded, same, .. } in inventory.deployments {
+            let documents = of_paths.first().map(|system| system.documents.clone()).unwrap_or_default();
+            let system = System { tree: name.clone().into(), manifests: candidate.path().to_owned(), name: name.clone(), documents };
+            let subject = self.subject(system, config);
+            if let Some(old) = &self.old
+                && let Ok(Inventory { deployments, .. }) = Inventory::of(std::slice::from_ref(&old.path)).await
+                && let Ok([sole]) = <[Deployment; 1]>::try_from(deployments)
+            {
+                subject.take(&old.path, sole.loaded).await;
+            }
+            subject.take(candidate.path(), loaded).await;
+            subjects.all.push(subject);
+            subjects.same.insert(name, same);
+        }
+        Ok(Subjects { remarks: inventory.remarks, without_redis: inventory.without_redis, ..subjects })
+    }
+
+    /// The subject of one system, or of one path as it stands.
+    pub(crate) fn subject_of(&self, name: &str, config: &Config, spare: &Path) -> Result<Option<Arc<Subject>>, Problem> {
+        Ok(self.only(name).systems(config, spare)?.pop().map(|system| self.subject(system, config)))
+    }
+
+    fn subject(&self, system: System, config: &Config) -> Arc<Subject> {
+        Subject::configured(system, self.with.clone(), self.old.clone(), config.clone())
+    }
+
+    /// The systems with their documents; `spare` holds what comes with the program where the current folder is no checkout.
+    ///
+    /// # Errors
+    /// A problem with a feature, or a guarantee that no document has.
+    fn systems(&self, config: &Config, spare: &Path) -> Result<Vec<System>, Problem> {
+        let names = self.names(config)?;
+        self.apply_values(config);
+        let home = home(spare)?;
+        let systems: Vec<System> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
+        let ids: Vec<&str> = systems
+            .iter()
+            .flat_map(|system| &system.documents)
+            .flat_map(|document| &document.guarantees)
+            .map(|guarantee| guarantee.id.as_str())
+            .collect();
+        for wanted in &self.guarantees {
+            let wanted = wanted.trim_start_matches('@');
+            if !ids.iter().any(|id| id.eq_ignore_ascii_case(wanted)) {
+                let near = near(wanted, ids.iter().copied());
+                let hint = if near.is_empty() { ids.join(", ") } else { format!("did you mean {}?", near.join(" or ")) };
+                return Err(Problem::usage(format!("{} has no guarantee {wanted}; {hint}", names.join(" and "))));
+            }
+        }
+        Ok(systems)
+    }
+
+    fn system(&self, name: &str, config: &Config, home: &Path) -> Result<System, Problem> {
+        if let Some(paths) = config.systems.get(name) {
+            let manifests = self.manifests.clone().unwrap_or_else(|| paths.manifests.clone());
+            let documents = Document::read_all(&paths.features).map_err(|error| Problem::from(anyhow::Error::from(error)))?;
+            return Ok(System { name: name.into(), documents, tree: manifests.clone(), manifests });
+        }
+        System::find(name, home, self.manifests.as_deref()).map_err(|error| match error {
+            unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
+            other => Problem::from(anyhow::Error::from(other)),
+        })
+    }
+}

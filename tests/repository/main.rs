@@ -1,0 +1,86 @@
+//! The program in the root of a git repository: what it finds there, and what it says of it.
+
+mod cases;
+mod inventory;
+
+use serde_json::Value;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+use tempfile::TempDir;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_redis-conformance");
+
+/// A git repository with a cache of its own. No registry is asked.
+struct Repository(TempDir);
+
+struct Answer {
+    code: i32,
+    stdout: String,
+    /// Standard output and standard error.
+    output: String,
+}
+
+impl Repository {
+    fn of(files: &[(&str, &str)]) -> Self {
+        let repository = Self(tempfile::tempdir().expect("a folder"));
+        fs::create_dir(repository.root()).expect("the root");
+        repository.shell("git init -q && git config user.name test && git config user.email test@example.org").passes();
+        repository.write(files);
+        repository
+    }
+
+    fn root(&self) -> PathBuf {
+        self.0.path().join("repository")
+    }
+
+    fn write(&self, files: &[(&str, &str)]) {
+        for (name, text) in files {
+            let path = self.root().join(name);
+            fs::create_dir_all(path.parent().expect("a folder")).expect("made");
+            fs::write(path, text).expect("written");
+        }
+    }
+
+    fn commit(&self) {
+        self.shell("git add -A && git commit -qm change").passes();
+    }
+
+    /// Runs a command line, with the program on the PATH and in `$PROGRAM`.
+    fn shell(&self, line: &str) -> Answer {
+        let path = format!("{}:{}", Path::new(PROGRAM).with_file_name("").display(), std::env::var("PATH").expect("a PATH"));
+        let mut command = Command::new("bash");
+        command.args(["-c", line]).current_dir(self.root()).env("PROGRAM", PROGRAM).env("PATH", path);
+        command.env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1").env("XDG_CACHE_HOME", self.0.path().join("cache"));
+        let output = command.output().expect("bash");
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        Answer { code: output.status.code().unwrap_or(-1), output: format!("{stdout}{stderr}"), stdout }
+    }
+
+    fn run(&self, arguments: &str) -> Answer {
+        self.shell(&format!("redis-conformance {arguments}"))
+    }
+}
+
+impl Answer {
+    #[track_caller]
+    fn passes(&self) {
+        assert_eq!(self.code, 0, "{}", self.output);
+    }
+
+    #[track_caller]
+    fn is(&self, code: i32, parts: &[&str]) {
+        assert!(
+            self.code == code && parts.iter().all(|part| self.output.contains(part)),
+            "exit {}, {parts:?}:\n{}",
+            self.code,
+            self.output
+        );
+    }
+
+    fn json(&self) -> Value {
+        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {}", self.output))
+    }
+}
