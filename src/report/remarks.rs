@@ -4,7 +4,7 @@ use super::{listed::SAME, style::plural};
 
 /// A remark with one of these says that what ran is not all that the manifests name.
 const SUBSTITUTES: [&str; 7] =
-    [" turn its Redis off", " in its place", " in the place of ", " in no file", "stand-in", " ran with 1 of its ", SAME];
+    [" and renders none", " in its place", " in the place of ", " in no file", "stand-in", " ran with 1 of its ", SAME];
 const MOST: usize = 8;
 
 /// The remarks that are shown, and a line that counts the others.

@@ -195,6 +195,7 @@ impl Verdict {
         if untested && all.iter().all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none()) {
             let reason = survival.reason.as_deref().unwrap_or(step_and_message(&scenario.outcome).1);
             let text = format!("{} was not tested: {reason}", survival.name());
+            let text = if survival.details.of_compose { in_compose_words(&text) } else { text };
             all.push(Finding { place: scenario.manifests.first().cloned(), ..survival.finding("not-tested", Severity::Untested, text) });
         }
         all

@@ -191,3 +191,13 @@ fn each_version_of_a_needed_object_is_a_deployment() {
     assert_eq!(commands, ["k/a/settings.yaml --with k/redis.yaml", "k/b/settings.yaml --with k/redis.yaml"]);
     repository.run(&format!("verify {} --event container-killed", commands[1])).is(0, &["Deployment default/redis in k/b/settings.yaml"]);
 }
+
+#[rstest]
+#[case::alpine("7-alpine", "keeps")]
+#[case::with_a_second_command("7-alpine, entrypoint: [sh, -c, 'redis-server; true']", "loses")]
+fn a_shell_passes_sigterm_on_as_that_of_the_image_does(#[case] image: &str, #[case] fate: &str) {
+    let service = format!("{{command: [sh, -c, redis-server], stop_grace_period: 2s, volumes: ['./data:/data'], image: redis:{image}}}");
+    let repository = Repository::of(&[("compose.yaml", &format!("services:\n  redis: {service}\n"))]);
+    let report = repository.run("verify --event container-terminated --format json").json();
+    assert_eq!(report["survival"][0]["results"]["container-terminated"]["fate"], fate, "{report:#}");
+}

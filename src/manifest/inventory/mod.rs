@@ -71,11 +71,13 @@ impl Inventory {
         }
         let left_out = found.iter().filter_map(|one| one.loaded.as_ref().ok()).flat_map(|(_, releases)| &releases.left_out);
         let left_out: Vec<String> = left_out.map(|one| format!("{}: {}: {}", one.place, one.subject, one.reason)).collect();
-        let is_turned_off =
-            |one: &&Deployment| !one.concerns_redis() && one.candidate.kind == Kind::Chart && one.candidate.may_have_redis();
-        let turned_off = found.iter().filter(is_turned_off);
-        let turned_off = turned_off.map(|one| format!("the values of {} turn its Redis off; to test it, add --values FILE", one.name));
-        let turned_off: Vec<String> = turned_off.collect();
+        let with_redis = found.iter().filter(|one| one.concerns_redis());
+        let tested: BTreeSet<PathBuf> = with_redis.filter_map(|one| one.candidate.chart_of_values()).collect();
+        let charts = found.iter().filter(|one| !one.concerns_redis() && one.candidate.kind == Kind::Chart);
+        let turned_off = charts.filter(|one| !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis());
+        let turned_off: Vec<String> = turned_off
+            .map(|one| format!("{} mentions a Redis and renders none; if values turn it on, add --values FILE", one.name))
+            .collect();
         // The files of `--with` may have the Redis.
         found.retain(|one| one.concerns_redis() || is_named && ChartOptions::has_other_files());
         let is_sole = found.len() == 1;

@@ -55,11 +55,14 @@ pub(super) fn specification(
         list.map(|word| expand(word, &|name| given.get(name))).collect()
     };
     let (command, arguments) = (words("command"), words("args"));
-    let command = match (command.is_empty(), arguments.is_empty()) {
+    let mut command = match (command.is_empty(), arguments.is_empty()) {
         (true, true) => [image.entrypoint.clone(), image.command.clone()].concat(),
         (true, false) => [image.entrypoint.clone(), arguments].concat(),
         (false, _) => [command, arguments].concat(),
     };
+    if unpacked.is_none() && container["image"].as_str().is_some_and(|image| image.contains("alpine")) {
+        exec_as_busybox_does(&mut command);
+    }
     if command.is_empty() {
         return Err("no command specified".into());
     }
@@ -173,6 +176,17 @@ fn resolver(pod: &Value) -> String {
     let line = |word: &str, values: &[String]| if values.is_empty() { String::new() } else { format!("{word} {}\n", values.join(" ")) };
     let servers: String = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     format!("{}{servers}{}", line("search", &search), line("options", &options))
+}
+
+/// Alpine's shell becomes the server that is the only command of `sh -c`, which then gets SIGTERM. Debian's shell stays in between.
+fn exec_as_busybox_does(command: &mut [String]) {
+    let [.., shell, flags, script] = command else { return };
+    let line = script.trim().replace("\\\n", " ");
+    let is_one_server =
+        ["redis-server", "valkey-server"].iter().any(|server| line.starts_with(server)) && !line.contains([';', '&', '|', '\n']);
+    if shell.rsplit('/').next() == Some("sh") && flags.starts_with('-') && flags.ends_with('c') && is_one_server {
+        *script = format!("exec {}", script.trim_start());
+    }
 }
 
 #[cfg(test)]
