@@ -201,3 +201,11 @@ fn a_shell_passes_sigterm_on_as_that_of_the_image_does(#[case] image: &str, #[ca
     let report = repository.run("verify --event container-terminated --format json").json();
     assert_eq!(report["survival"][0]["results"]["container-terminated"]["fate"], fate, "{report:#}");
 }
+
+#[test]
+fn of_two_folders_that_apply_each_other_one_runs() {
+    let [a, b] = ["a", "b"].map(|folder| ARGO.replace("apps/jobs", folder).replace("name: jobs", &format!("name: {folder}")));
+    let own = [("a/kustomization.yaml", "resources: [b.yaml, redis.yaml]\n"), ("a/b.yaml", &*b), ("a/redis.yaml", REDIS)];
+    let repository = Repository::of(&[&own[..], &[("b/kustomization.yaml", "resources: [a.yaml]\n"), ("b/a.yaml", &a)]].concat());
+    assert_eq!(listed(&repository), ["./a"]);
+}

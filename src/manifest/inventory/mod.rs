@@ -132,8 +132,7 @@ async fn load_all(scan: &mut Scan) -> Vec<Deployment> {
         };
         wave = open.extract_if(.., is_next).collect();
         if wave.is_empty() {
-            found.retain(|one| !one.candidate.is_among(&applied) || one.applies_itself());
-            return settled(found);
+            return settled(without_applied(found));
         }
     }
 }
@@ -142,6 +141,20 @@ async fn load_all(scan: &mut Scan) -> Vec<Deployment> {
 fn applied(found: &[Deployment]) -> BTreeSet<PathBuf> {
     let releases = found.iter().filter_map(|deployment| deployment.loaded.as_ref().ok()).map(|(_, releases)| releases);
     releases.flat_map(|releases| releases.followed.iter().chain(&releases.used)).cloned().collect()
+}
+
+/// Drops what another deployment applies. Of two that apply each other, the first stays.
+fn without_applied(mut found: Vec<Deployment>) -> Vec<Deployment> {
+    let by_any = applied(&found);
+    for index in (0..found.len()).rev() {
+        if found[index].candidate.is_among(&by_any) {
+            let one = found.remove(index);
+            if !one.candidate.is_among(&applied(&found)) {
+                found.insert(index, one);
+            }
+        }
+    }
+    found
 }
 
 /// Drops a failure that another deployment answers or reports.
@@ -166,10 +179,6 @@ impl Deployment {
             Ok((_, releases)) => self.fingerprint.is_some() || !releases.untested.is_empty(),
             Err(_) => true,
         }
-    }
-
-    fn applies_itself(&self) -> bool {
-        self.candidate.is_among(&applied(std::slice::from_ref(self)))
     }
 
     fn call_untested_if(&mut self, is_untested: impl Fn(&ManifestError) -> bool) {
