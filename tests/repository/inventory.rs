@@ -173,6 +173,7 @@ fn a_refused_object_that_causes_a_failure_is_its_finding() {
 
 #[rstest]
 #[case::a_rollout(&[("a/redis.yaml", &*REDIS.replace("apps/v1", "argoproj.io/v1alpha1").replace("Deployment", "Rollout"))], "a Rollout does not run here")]
+#[case::a_name_that_only_contains_patch(&[("dispatcher.yaml", OPERATOR)], "made by an operator")]
 #[case::an_unset_image(&[("a/compose.yaml", "services:\n  cache:\n    image: ${REDIS_IMAGE}\n")], "cache has no image")]
 #[case::a_built_image(&[("a/compose.yaml", "services:\n  cache:\n    build: redis\n"), ("a/redis/Dockerfile", "FROM redis:7\n")], "cache is built")]
 #[case::a_prefix_of_flux(&[("a/apps.yaml", &*FLUX.replace("targetNamespace", "namePrefix")), ("apps/jobs/redis.yaml", REDIS)], "flux build")]

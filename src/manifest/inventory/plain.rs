@@ -81,7 +81,8 @@ impl File {
         let index = Index::of(&set);
         let roles = Roles::of_index(&index);
         // A patch that no kustomization lists is not applied.
-        let is_patch = self.path.file_name().is_some_and(|name| name.to_string_lossy().contains("patch"));
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let is_patch = name.split(['.', '-', '_']).any(|word| ["patch", "patches"].contains(&word));
         self.holds = match () {
             () if is_patch && set.workloads().all(|workload| workload.object.at("/spec/selector").is_none()) => Holds::Other,
             () if has_operator || roles.redis.iter().any(|redis| !redis.replicates) => Holds::Redis,
