@@ -17,7 +17,7 @@ use crate::{
     verdict::{Outcome, ScenarioResult, StepResult},
     wait::{Waiting, pause, watched},
 };
-use cucumber::{World as _, step::Collection};
+use cucumber::{World as _, gherkin::StepType, step::Collection};
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
 use std::{
@@ -169,6 +169,7 @@ impl Runner {
         blocking::mark(std::slice::from_ref(case), std::slice::from_mut(&mut result));
         result.evidence = Some(evidence.folder().to_path_buf());
         result.notes = world.notes();
+        result.warnings = world.warnings();
         result.fixtures = world.fixtures();
         result.history = world.history().map(Box::new);
         result.survival = world.survival(&result).map(Box::new);
@@ -230,7 +231,12 @@ impl Runner {
             begun.push(StepResult { text: text.clone(), took: start.elapsed() });
             if let Err(panic) = ended {
                 let failure = world.explained(Failure::take().unwrap_or_else(|| Failure::broken(said(panic.as_ref()))));
-                return (failure.clone().at(text), begun, Some(failure));
+                match world.warn_if_recommended(failure) {
+                    Err(failure) => return (failure.clone().at(text), begun, Some(failure)),
+                    // The remaining steps need what this one was to set up.
+                    Ok(()) if step.ty != StepType::Then => break,
+                    Ok(()) => {}
+                }
             }
         }
         (Outcome::Passed, begun, None)
@@ -249,6 +255,7 @@ impl Runner {
             cause: None,
             steps: Vec::new(),
             notes: Vec::new(),
+            warnings: Vec::new(),
             manifests: Vec::new(),
             fixtures: Vec::new(),
             started: self.store.clock().elapsed().saturating_sub(began.elapsed()),

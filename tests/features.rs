@@ -32,6 +32,15 @@ fn the_example_server_does_more_than_the_documents_ask() {
 }
 
 #[test]
+fn the_example_manifests_do_more_than_the_documents_ask() {
+    let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
+    let (code, report) = run(&["verify", "cache", "tenants", "--config", "tests/reference/redis-conformance.yaml"]);
+    let outcomes = report::outcomes(&report);
+    assert!(outcomes.values().flatten().all(|(outcome, _)| outcome == "passed"), "{outcomes:#?}");
+    assert_eq!((code, outcomes.len()), (Some(0), 2));
+}
+
+#[test]
 fn an_overlay_with_a_password_is_held_to_the_document_like_the_rest() {
     let _machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
     let chosen = ["MCP-P3", "MCP-P9", "MCP-P10", "MCP-P14"];

@@ -78,7 +78,7 @@ fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
 fn every_function_stands_behind_a_phrase_of_some_feature() {
     let collection = World::collection();
     let mut used = BTreeSet::new();
-    let of_users = ["tests/survival", "tests/application", "tests/servers"]
+    let of_users = ["tests/survival", "tests/application", "tests/servers", "tests/reference"]
         .into_iter()
         .flat_map(|folder| Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("readable features"));
     for document in documents().into_iter().chain(of_users) {

@@ -139,3 +139,66 @@ fn a_planted_fault_violates_its_guarantee(#[case] fault: &str, #[case] id: &str,
     assert!(scenarios.iter().all(|(outcome, words)| outcome == "passed" || words.contains(reason)), "{scenarios:#?}");
     assert_eq!(report["exit"]["code"], 1, "{scenarios:#?}");
 }
+
+/// Runs the guarantees that the faults below could affect. Returns the violated ones and the warnings, each as `ID FILE:LINE`.
+fn faults_found(system: &str, copy: &TempDir) -> (Vec<String>, Vec<String>) {
+    let (manifests, tags) = match system {
+        "mcp" => ("k8s", "@MCP-P9 or @MCP-P10 or @MCP-P11 or @MCP-S1 or @MCP-S3 or @MCP-S8"),
+        _ => ("infrastructure/kubernetes/redis", "@HA-1 or @HA-3 or @HA-14 or @HA-15 or @HA-16 or @HA-17 or @HA-18"),
+    };
+    let report = verify(system, copy, &["--manifests", manifests, "--tags", tags]);
+    let guarantees = report["guarantees"].as_array().expect("guarantees").iter();
+    let scenarios = guarantees.flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"));
+    let failed = scenarios.filter(|scenario| scenario["outcome"] == "failed" || scenario["outcome"] == "broken");
+    let mut violated: Vec<String> = failed.map(|scenario| located(&scenario["guarantee"], &scenario["manifests"][0])).collect();
+    violated.dedup();
+    (violated, warnings(&report))
+}
+
+fn warnings(report: &Value) -> Vec<String> {
+    report["findings"].as_array().expect("findings").iter().map(|finding| located(&finding["id"], finding)).collect()
+}
+
+fn located(id: &Value, place: &Value) -> String {
+    let file = place["file"].as_str().and_then(|path| path.rsplit('/').next());
+    format!("{} {}:{}", id.as_str().expect("an id"), file.unwrap_or_default(), place["line"])
+}
+
+#[rstest]
+#[case("aikernel", "password-in-sed", true, "HA-14 start-redis.sh:20")]
+#[case("aikernel", "readable-copy-of-password", false, "HA-14 redis-statefulset.yaml:36")]
+#[case("aikernel", "policy-admits-no-client", true, "HA-15 redis-networkpolicy.yaml:10")]
+#[case("aikernel", "policy-blocks-prometheus", true, "HA-15 redis-networkpolicy.yaml:10")]
+#[case("aikernel", "monitor-selects-nothing", true, "HA-16 redis-servicemonitor.yaml:8")]
+#[case("aikernel", "alert-for-another-namespace", true, "HA-17 redis-alerts.yaml:29")]
+#[case("aikernel", "alert-for-a-misspelt-metric", true, "HA-17 redis-alerts.yaml:47")]
+#[case("aikernel", "alert-hidden-by-another", false, "HA-17 redis-alerts.yaml:41")]
+#[case("mcp", "compose-databases-collide", true, "MCP-S8 docker-compose.yml:44")]
+#[case("mcp", "template-has-a-used-database", false, "MCP-P11 deployment.yaml:13")]
+#[case("mcp", "port-from-service-links", true, "MCP-S3 deployment.yaml:9")]
+fn a_planted_fault_violates_or_warns_at_its_line(
+    #[case] system: &str,
+    #[case] fault: &str,
+    #[case] is_violation: bool,
+    #[case] expected: &str,
+) {
+    let _machine = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    let copy = copy_of(system);
+    succeed(Command::new("patch").args(["-p1", "-i", &format!("faults/{fault}.diff")]).current_dir(&copy));
+    let (violated, warnings) = faults_found(system, &copy);
+    assert_eq!(violated, Vec::from_iter(is_violation.then_some(expected)), "{warnings:?}");
+    assert!(is_violation || warnings.iter().any(|warning| warning == expected), "{warnings:?}");
+}
+
+#[test]
+fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
+    let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let copy = copy_of("aikernel");
+    succeed(Command::new("patch").args(["-p1", "-i", "faults/alert-hidden-by-another.diff"]).current_dir(&copy));
+    let arguments = ["verify", "aikernel", "--manifests", "infrastructure/kubernetes/redis", "--tags", "@HA-17 and not @shared"];
+    let output = program().args(arguments).args(["--report", "json=report.json"]).current_dir(&copy).output().expect("the program");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("⚠ HA-17") && text.contains("warning[HA-17]"), "{text}");
+    let report = serde_json::from_slice(&fs::read(copy.path().join("report.json")).expect("a report")).expect("JSON");
+    assert_eq!(warnings(&report), ["HA-17 redis-alerts.yaml:41"]);
+}

@@ -1,6 +1,6 @@
 Feature: Redis as the distributed cache of AIKernel
   What the document "Redis Configuration - Distributed Cache" promises: three Redis, of which one may be lost, and Sentinels that put another master in its place.
-  The tag `if:reference` holds our own manifests to more than the document asks; `if:runbook:ID` needs that block in the README.
+  The tag `if:runbook:ID` needs that block in the README. `if:reference` marks a test of the document itself, which needs the manifests in k8s/.
 
   @HA-1
   Rule: Redis 7.2 or later, one master and two replicas
@@ -133,7 +133,7 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: The old master returns as a replica and catches up
     Section "Architecture".
 
-    @unless:reference
+    @demo
     Scenario: it restarts after it was replaced
       A master that is only killed may be back before the Sentinels miss it.
 
@@ -144,14 +144,6 @@ Feature: Redis as the distributed cache of AIKernel
       And every Sentinel names the new master
       When the old master's container is killed
       Then the old master comes back as a replica and has what clients wrote
-
-    @demo @if:reference
-    Scenario: its container is started again
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
-      When the master's container is killed
-      Then another Redis is master within the time that the Sentinels' settings give
-      And the old master comes back as a replica and has what clients wrote
 
   @HA-8
   Rule: A master cut off from the majority stops acknowledging in bounded time
@@ -167,18 +159,17 @@ Feature: Redis as the distributed cache of AIKernel
       Then one Redis is master and 2 follow it
       And nothing is lost that the new master acknowledged
 
-    @if:reference
     Scenario: it leaves the Service
       Given Redis runs from the manifests
       When the master is cut off from every other Redis and Sentinel
       Then it stops acknowledging within the lag that it allows its replicas
+      And the rest is only recommended
       And it leaves the Service within the time that its readiness probe gives
 
   @HA-9
   Rule: Never are two masters writable for longer than that bound
     Section "Architecture".
 
-    @unless:reference
     Scenario: the master is cut off for longer than the default lag
       The document gives no bound. By default Redis allows a lag of 10 seconds, and it needs up to 2 more to notice.
 
@@ -189,15 +180,7 @@ Feature: Redis as the distributed cache of AIKernel
       And every link is open again
       Then one Redis is master and 2 follow it
       And never were two masters writable for longer than 12 seconds
-
-    @if:reference
-    Scenario: the master is cut off while clients still reach it
-      Given Redis runs from the manifests
-      When the master is cut off from every other Redis and Sentinel
-      Then another Redis is master within the time that the Sentinels' settings give
-      When that lasts for 5 seconds more
-      And every link is open again
-      Then one Redis is master and 2 follow it
+      And the rest is only recommended
       And never were two masters writable for longer than 2 seconds
 
   @HA-10
@@ -209,13 +192,13 @@ Feature: Redis as the distributed cache of AIKernel
       Given Redis runs from the manifests
       Then no two Redis run on the same node
 
-    @unless:reference
     Scenario: that is not left to chance
       Given the manifests
       Then the manifests ask to spread the Redis pods
 
-    @disruptive @if:reference
+    @disruptive
     Scenario: too few nodes are left
+      Given the rest is only recommended
       When only 2 nodes take pods
       And the manifests are applied
       Then a Redis waits for a node of its own
@@ -232,17 +215,18 @@ Feature: Redis as the distributed cache of AIKernel
       Then no other Redis may be evicted while it is away
       And one Redis is master and 2 follow it
 
-    @long @disruptive @unless:reference
+    @long @disruptive
     Scenario: all nodes are drained, and the data stays
       Given Redis runs from the manifests
       And clients have written to the cache
       When the nodes that run Redis are drained, one after the other
       Then every acknowledged write is still there
 
-    @long @disruptive @if:reference
+    @long @disruptive
     Scenario: all nodes are drained, as for an upgrade
       Given Redis runs from the manifests
       And clients keep writing to the cache
+      And the rest is only recommended
       When the nodes that run Redis are drained, one after the other
       Then every acknowledged write is still there
 
@@ -250,18 +234,9 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Each pod has 10Gi of its own on fast-ssd, also after a restart
     Sections "Architecture", "Prerequisites".
 
-    @unless:reference
     Scenario: a pod is deleted, on fast-ssd or the class that replaces it
       Given Redis runs from the manifests
       Then each Redis has a claim of its own for "10Gi"
-      When the Redis pod is deleted
-      Then one Redis is master and 2 follow it
-      And each Redis has the claim that it had
-
-    @if:reference
-    Scenario: a pod is deleted
-      Given Redis runs from the manifests
-      Then each Redis has a claim of its own for "10Gi" in the class "fast-ssd"
       When the Redis pod is deleted
       Then one Redis is master and 2 follow it
       And each Redis has the claim that it had
@@ -270,22 +245,13 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Snapshots and append-only file keep what the document says, and lose what it says
     Section "Persistence Trade-offs". Only the power cut drops what was not synced; elsewhere each process ends and its disk stays.
 
-    @shared @unless:reference
+    @shared
     Scenario: snapshots and the append-only file are on
       Given Redis runs from the manifests
       Then Redis takes a snapshot after 60 seconds if 10000 keys changed
       And Redis answers CONFIG GET "appendonly" with "yes"
-
-    @shared @if:reference
-    Scenario Outline: <setting> is "<value>"
-      Given Redis runs from the manifests
-      Then Redis answers CONFIG GET "<setting>" with "<value>"
-
-      Examples:
-        | setting     | value    |
-        | save        | 60 10000 |
-        | appendonly  | yes      |
-        | appendfsync | everysec |
+      And the rest is only recommended
+      And the manifests pass the check "appendfsync-no"
 
     @disruptive
     Scenario: all nodes lose their power at once
@@ -319,54 +285,40 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: Every Redis wants the password, from a file with a restricted mode
     Sections "Update Secret", "Authentication". Kubernetes adds the group of the pod to the file's mode: 0440 where the manifest says 0400.
 
-    @shared @unless:reference
+    @shared
     Scenario: it is required, and mounted from a Secret
       Given Redis runs from the manifests
       Then every Redis refuses clients without the password
       And the password's Secret is mounted with a restricted mode
+      And the rest is only recommended
+      And the password lies in a file that others cannot read
+      And the password is no placeholder
 
-    @unless:reference
     Scenario: it is generated as the document says
       Given Redis runs with a base64 password
       Then one Redis is master and 2 follow it
+      And the rest is only recommended
+      And each exporter says that its Redis is up
 
-    @shared @if:reference
-    Scenario: without it nobody gets anything
-      Given Redis runs from the manifests
-      Then every Redis refuses clients without the password
-      And the password lies in a file that others cannot read
-
-    @if:reference
     Scenario: it may be anything
-      Given Redis runs with a password full of special characters
+      Given the rest is only recommended
+      And Redis runs with a password full of special characters
       Then one Redis is master and 2 follow it
 
   @HA-15
   Rule: Only catalog-api and Prometheus come in, only Redis and DNS go out, and failover works under it
     Section "Network Policies". Literally refuted: Redis itself must come in too, or nothing is replicated. Every other scenario runs under the policy.
 
-    @unless:reference
     Scenario: catalog-api, Prometheus and other pods connect
       Given Redis runs from the manifests
       Then one Redis is master and 2 follow it
       And only "catalog-api" and Prometheus reach the Redis pods
       And no Redis pod reaches one of "aikernel" with the label "app: unrelated"
-
-    @if:reference
-    Scenario: somebody connects
-      Given Redis runs from the manifests
-      Then one Redis is master and 2 follow it
+      And the rest is only recommended
       And new connections reach each Redis pod as listed
-        | namespace  | label                              | port  | comes through |
-        | aikernel   | app: catalog-api                   | 6379  | yes           |
-        | aikernel   | app: catalog-api                   | 26379 | yes           |
-        | aikernel   | app: catalog-api                   | 9121  | no            |
-        | monitoring | app.kubernetes.io/name: prometheus | 9121  | yes           |
-        | monitoring | app.kubernetes.io/name: prometheus | 6379  | no            |
-        | aikernel   | app: web                           | 6379  | no            |
-        | aikernel   | app: web                           | 26379 | no            |
-        | aikernel   | app: web                           | 9121  | no            |
-      And no Redis pod reaches one of "aikernel" with the label "app: web"
+        | namespace  | label                              | port | comes through |
+        | aikernel   | app: catalog-api                   | 9121 | no            |
+        | monitoring | app.kubernetes.io/name: prometheus | 6379 | no            |
 
   @HA-19
   Rule: TLS can be turned on
@@ -418,7 +370,7 @@ Feature: Redis as the distributed cache of AIKernel
       Given the manifests
       Then an odd number of Sentinels watches the master
 
-    @unless:reference
+    @unless:runbook:scale-to-five
     Scenario: the document's command adds two replicas
       Given a cluster with 5 nodes
       And Redis runs from the manifests
@@ -427,33 +379,22 @@ Feature: Redis as the distributed cache of AIKernel
         kubectl scale $WORKLOAD --replicas=5 -n $NAMESPACE
         """
       Then one Redis is master and 4 follow it
+      And the rest is only recommended
+      And their quorum is a majority of the Sentinels
+      And the budget keeps a majority of 5 available
+      When the document's procedure is carried out
+        """
+        kubectl scale $WORKLOAD --replicas=3 -n $NAMESPACE
+        """
+      Then every Sentinel names the same master and knows all others
 
-    @unless:reference
     Scenario: five pods start together
       Given a cluster with 5 nodes
       And Redis runs from the variant "five"
       Then one Redis is master and 4 follow it
-
-    @if:reference
-    Scenario: more pods alone are no majority
-      Two of five are enough for the budget, as they were of three.
-
-      Given a cluster with 5 nodes
-      And Redis runs from the manifests
-      When the document's commands are carried out
-        """
-        kubectl scale statefulset redis --replicas=5 -n aikernel
-        """
-      Then one Redis is master and 4 follow it
-      And the budget keeps 2 of 5 available
-
-    @if:reference
-    Scenario: five from the start
-      Given a cluster with 5 nodes
-      And Redis runs from the variant "five"
-      Then one Redis is master and 4 follow it
+      And the rest is only recommended
       And their quorum is a majority of the Sentinels
-      And the budget keeps 3 of 5 available
+      And the budget keeps a majority of 5 available
 
     @long @if:runbook:scale-to-five @if:runbook:scale-to-three
     Scenario: the runbook's way to five, and back
@@ -474,7 +415,6 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: A backup by BGSAVE and copy can be brought back
     Sections "Backup", "Restore". BGSAVE only begins a snapshot: the document's copy may come too soon.
 
-    @unless:runbook:restore
     Scenario: the document's backup is complete, and its restore is tried
       Given Redis runs from the manifests
       And clients have written to the cache
@@ -496,32 +436,6 @@ Feature: Redis as the distributed cache of AIKernel
         """
       Then one Redis is master and 2 follow it
       And the restore brings back every acknowledged write, or Redis ignores the file
-
-    @if:reference
-    Scenario: a copy laid into the data directory is not read
-      Redis writes its empty memory over it as it ends, and takes over what the others have when it starts.
-
-      Given Redis runs from the manifests
-      And clients have written to the cache
-      When the document's commands are carried out
-        """
-        kubectl exec -n aikernel redis-0 -c redis -- redis-cli -a "$REDIS_PASSWORD" BGSAVE
-        """
-      And the snapshot is there
-      And the document's commands are carried out
-        """
-        kubectl cp aikernel/redis-0:/data/dump.rdb ./backup/dump.rdb -c redis
-        """
-      And everything is deleted by FLUSHALL
-      And the document's commands are carried out
-        """
-        kubectl cp ./backup/dump.rdb aikernel/redis-0:/data/dump.rdb -c redis
-
-        kubectl delete pod redis-0 -n aikernel
-        """
-      Then one Redis is master and 2 follow it
-      And every acknowledged write is lost
-      And this refutes the document: "copying dump.rdb into the pod and deleting the pod restores nothing"
 
     @if:runbook:restore
     Scenario: the runbook's backup and restore bring everything back
@@ -568,13 +482,6 @@ Feature: Redis as the distributed cache of AIKernel
       And clients were without Redis until the new pod was ready
       And every acknowledged write is still there
 
-    @if:reference
-    Scenario: whoever chooses it is told
-      Given the manifests
-      Then the table in "README.md" reads
-        | path            | what                        |
-        | overlays/single | one Redis, without failover |
-
   @HA-26
   Rule: The tuning snippets do what they say
     Section "Performance Tuning".
@@ -591,23 +498,10 @@ Feature: Redis as the distributed cache of AIKernel
       Then Redis does not start, and names the line "maxmemory 4gb  # For larger datasets"
       And this refutes the document: "Redis does not start with the tuning snippets, because a comment may not follow a setting"
 
-    @shared @unless:reference
+    @shared
     Scenario: Redis evicts keys before its container is full
       Given Redis runs from the manifests
       Then maxmemory is below the memory limit of its container
-
-    @shared @if:reference
-    Scenario: there is room for more than the data
-      Given Redis runs from the manifests
-      Then its container may have 300 percent of maxmemory
-
-    @if:reference
-    Scenario: a larger data set alone outgrows its container
-      Given Redis runs with these settings
-        """
-        maxmemory 4gb
-        """
-      Then its container may have 75 percent of maxmemory
 
     Scenario Outline: <policy> keeps what is in use
       In a small store, of which the replicas' backlog must not be a large part.

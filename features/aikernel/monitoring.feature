@@ -8,16 +8,13 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
     Scenario: Prometheus finds the exporters
       Given the manifests
       Then a ServiceMonitor leads Prometheus to each exporter
+      And the rest is only recommended
+      And Prometheus scrapes the cache's client if an alert reads its metrics
 
     @shared
     Scenario: each exporter reaches its Redis
       Given Redis runs from the manifests
       Then each exporter says that its Redis is up
-
-    @shared
-    Scenario: alerts ask for nothing that is not there
-      Given Redis runs from the manifests
-      Then every series that alerts ask for is shown by an exporter, or is one of the cache's own client
 
   @HA-17
   Rule: Alerts fire when they must and not before
@@ -32,11 +29,22 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
         | a Redis that does not answer its exporter | 5       |
         | a replica without its master              | 2       |
 
-      # The document measures availability by redis_up alone.
-      @if:reference
-      Examples:
-        | trouble                      | minutes |
-        | a pod that answers no scrape | 5       |
+    Scenario: 5 minutes of a pod that answers no scrape
+      The document measures availability by redis_up alone.
+
+      Given the manifests
+      And the rest is only recommended
+      Then an alert fires after 5 minutes of a pod that answers no scrape, and not before
+
+    Scenario: no alert hides behind another
+      Given the manifests
+      And the rest is only recommended
+      Then each alert can fire
+
+    @shared
+    Scenario: alerts ask for nothing that is not there
+      Given Redis runs from the manifests
+      Then every series that alerts ask for is shown by an exporter, or is one of the cache's own client
 
     Scenario Outline: <alarming> <measure>
       Given the manifests

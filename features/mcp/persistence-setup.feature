@@ -194,6 +194,9 @@ Feature: Redis persistence for the MCP servers
         | 8003 | 2        |
         | 8000 | none     |
       And no two servers share a database
+      And the rest is only recommended
+      And no other workload uses the database of a server
+      And the table in "REDIS_DATABASE_PATTERN.md" says of each server what its manifests do
 
   @MCP-P10
   Rule: Servers do not see each other's keys
@@ -291,6 +294,7 @@ Feature: Redis persistence for the MCP servers
       And the Redis pod is <ended>
       Then Redis is ready again within 60 seconds
       And every acknowledged write is lost
+      And the restore brings back every acknowledged write, or Redis ignores the file
 
       Examples:
         | ended   |

@@ -31,6 +31,10 @@ Feature: Where MCP servers keep their tenants
       When the tenant "acme" is registered at the "MCP" server
       Then the "MCP" server has stored the tenant "acme" in its own database
 
+    Scenario: Kubernetes has a REDIS_PORT of its own
+      Given Redis runs from the manifests
+      Then no server depends on the default of REDIS_PORT
+
     Scenario: REDIS_DB is 5
       Given Redis runs from the manifests, and servers are told to use database 5
       When the tenant "acme" is registered at the "MCP" server
@@ -124,6 +128,10 @@ Feature: Where MCP servers keep their tenants
       When the "MCP" server is restarted
       Then the "MCP" server works for the tenant "acme" as before
 
+    Scenario: each service has a database of its own
+      Given Redis runs from the variant "compose"
+      Then no two servers share a database
+
     Scenario: docker-compose down, then up
       A restart keeps what Redis has even without a volume. Here every container is replaced.
 
@@ -155,18 +163,6 @@ Feature: Where MCP servers keep their tenants
       And Redis runs from the variant "tls"
       Then no Redis and no Sentinel answers without TLS
 
-    @unless:reference
     Scenario: with a network policy for the servers
       Given Redis runs from the variant "restricted"
       Then only the workloads that use Redis reach it
-
-    @if:reference
-    Scenario: in a restricted network
-      Given Redis runs from the variant "restricted"
-      Then new connections reach each Redis pod as listed
-        | namespace | label                                      | port | comes through |
-        | mcp       | app.kubernetes.io/component: tenant-server | 6379 | yes           |
-        | mcp       | app: mcp-calculator-server                 | 6379 | no            |
-        | default   | app.kubernetes.io/component: tenant-server | 6379 | no            |
-      When the tenant "acme" is registered at the "MCP" server
-      Then the "MCP" server has stored the tenant "acme" in its own database

@@ -169,7 +169,8 @@ pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => *reason = clean(reason),
     }
     let causes = result.cause.iter_mut().flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
-    for told in causes.chain(&mut result.notes).chain(&mut result.retried) {
+    let warnings = result.warnings.iter_mut().map(|warning| &mut warning.text);
+    for told in causes.chain(warnings).chain(&mut result.notes).chain(&mut result.retried) {
         *told = clean(told);
     }
     let places: Vec<_> = result.findings().into_iter().filter_map(|finding| finding.place).collect();

@@ -99,6 +99,8 @@ const WELL: State =
 
 /// The bytes that the master has sent to its replicas.
 const OFFSET: f64 = 1e10;
+/// How fast a replica falls behind: 1 GiB in a minute.
+const BYTES_PER_SECOND: f64 = 1024.0 * 1024.0 * 1024.0 / 60.0;
 
 /// What a series does from one scrape to the next.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -141,6 +143,17 @@ impl Course {
     #[must_use]
     pub fn into_trouble(pods: &[Labels], trouble: Trouble) -> Self {
         Self::of(pods, WELL, State { trouble: Some(trouble), ..WELL })
+    }
+
+    /// Each failure at its worst. An alert that fires in none of them probably cannot fire.
+    pub(crate) fn worst_cases(pods: &[Labels]) -> Vec<Self> {
+        let overloaded =
+            State { memory: 1.1, latency: 60.0, connections: 1e5, rejections: 1e5, evictions: 1e6, lag: OFFSET, hits: 0.0, trouble: None };
+        let idle = State { connections: 0.0, ..WELL };
+        // With one replica, its loss is the loss of all.
+        let groups = [pods, &pods[..pods.len().min(2)], &pods[..pods.len().min(1)]];
+        let troubles = groups.into_iter().flat_map(|pods| Trouble::ALL.map(|(_, trouble)| Self::into_trouble(pods, trouble)));
+        [overloaded, idle].into_iter().map(|state| Self::of(pods, WELL, state)).chain(troubles).collect()
     }
 
     fn of(pods: &[Labels], before: State, after: State) -> Self {
@@ -266,7 +279,7 @@ impl State {
             let address = format!("10.0.0.{}", replica + 2);
             let labels = [("slave_ip", address.as_str()), ("slave_port", "6379"), ("slave_state", "online")];
             add("redis_connected_slave_offset_bytes", &labels, Is(OFFSET - self.lag));
-            add("redis_connected_slave_lag_seconds", &labels, Is(if self.lag > 0.0 { 60.0 } else { 0.0 }));
+            add("redis_connected_slave_lag_seconds", &labels, Is(self.lag / BYTES_PER_SECOND));
         }
     }
 

@@ -10,6 +10,7 @@ mod rules;
 
 pub use course::{Course, Labels, Measure, Trouble};
 pub use dashboard::{Dashboard, Panel};
+pub(crate) use monitor::scrapes_more_than;
 pub use monitor::{monitored, target};
 pub use promql::Selector;
 pub use promtool::{Expected, Otherwise, Promtool, PromtoolError};

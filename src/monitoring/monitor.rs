@@ -14,7 +14,28 @@ use serde_json::Value;
 /// # Errors
 /// Why none does, and where that stands.
 pub fn monitored<'role>(set: &ManifestSet, exporter: &'role Exporter) -> Result<&'role ServicePort, (Place, String)> {
-    scrape(set, exporter).map(|(port, ..)| port)
+    let (port, monitor, endpoint) = scrape(set, exporter)?;
+    let container = set.get(&exporter.id.workload).and_then(|workload| workload.at(&exporter.id.pointer)).map(Value::to_string);
+    let is_configured =
+        |option: &str| container.as_ref().is_some_and(|container| container.to_lowercase().replace('_', "-").contains(option));
+    for (field, default, option) in [("path", "/metrics", "telemetry-path"), ("scheme", "http", "tls-server-cert-file")] {
+        if let Some(value) = endpoint[field].as_str().filter(|value| ![default, "/scrape"].contains(value) && !is_configured(option)) {
+            let pointer = monitor.items_at("/spec/endpoints").find(|(_, other)| *other == endpoint).unwrap_or_default().0;
+            let text = format!("{} scrapes with {field} {value}, and the exporter serves {default}", monitor.key());
+            return Err((monitor.place_of(&format!("{pointer}/{field}")), text));
+        }
+    }
+    Ok(port)
+}
+
+/// Whether a ServiceMonitor or PodMonitor selects anything but the exporter.
+pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
+    let is_of_exporter = |service: &Object| exporter.services.iter().any(|port| port.key == service.key());
+    let selects_other = |monitor: &Object| {
+        let mut selected = set.of_kind("Service").filter(|service| selects(monitor, service)).peekable();
+        selected.peek().is_none() || !selected.all(is_of_exporter)
+    };
+    set.of_kind("PodMonitor").next().is_some() || set.of_kind("ServiceMonitor").any(selects_other)
 }
 
 /// The same, with the ServiceMonitor and its endpoint.
@@ -41,9 +62,9 @@ fn scrape<'set, 'role>(
             missed = Some((monitor.place_of("/spec/endpoints/0/port"), words));
         }
     }
-    let nobody =
-        || (exporter.id.place.clone(), format!("no ServiceMonitor selects a Service that leads to container {}", exporter.id.name));
-    Err(missed.unwrap_or_else(nobody))
+    let selector = set.of_kind("ServiceMonitor").next().map(|monitor| monitor.place_of("/spec/selector"));
+    let text = format!("no ServiceMonitor selects a Service that leads to container {}", exporter.id.name);
+    Err(missed.unwrap_or_else(|| (selector.unwrap_or_else(|| exporter.id.place.clone()), text)))
 }
 
 fn selects(monitor: &Object, service: &Object) -> bool {
@@ -132,6 +153,7 @@ spec: { selector: { matchLabels: { app: redis } }, endpoints: [{ port: metrics }
 
     #[rstest::rstest]
     #[case("{ port: metrics }", "{ port: http }", "asks for port http")]
+    #[case("{ port: metrics }", "{ port: metrics, path: /stats }", "scrapes with path /stats")]
     #[case("matchLabels: { app: redis }", "matchLabels: { app: valkey }", "no ServiceMonitor selects")]
     #[case("name: redis, namespace: a }", "name: redis, namespace: b }", "no ServiceMonitor selects")]
     #[case("kind: ServiceMonitor", "kind: PodMonitor", "no ServiceMonitor selects")]

@@ -50,6 +50,15 @@ impl Rule {
         left.contains(super::OF_THE_CLIENT[0]) && !left.contains("100") && !right.contains('/') && bound.is_some_and(|bound| bound > 1.0)
     }
 
+    /// A copy in which an alert has this name. A recording rule keeps its own.
+    pub(crate) fn with_alert_name(&self, name: String) -> Self {
+        let mut rule = self.clone();
+        if rule.is_alert {
+            (rule.json["alert"], rule.name) = (json!(name), name);
+        }
+        rule
+    }
+
     /// Whether its query asks for this series.
     #[must_use]
     pub fn reads(&self, sample: &Sample) -> bool {

@@ -163,9 +163,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "snapshots-by-default-times",
         guarantee: "HA-13",
-        what: "the save line is dropped",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "save 60 10000\n", "")),
-        killer: Killer { step: "CONFIG GET \"save\"", message: "save is" },
+        what: "only the two slower of the default save rules are left",
+        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "save 60 10000\n", "save 3600 1 300 100\n")),
+        killer: Killer { step: "Redis takes a snapshot after", message: "save is" },
     },
     Mutant {
         name: "memory-alone",
@@ -194,7 +194,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             set(object(all, "StatefulSet", "redis"), "/spec/template/spec/volumes/2/secret/defaultMode", json!(0o644))
         }),
-        killer: Killer { step: "the password lies in a file that others cannot read", message: "every user of the container can read it" },
+        killer: Killer { step: "is mounted with a restricted mode", message: "every user of the container can read it" },
     },
     Mutant {
         name: "password-in-a-pattern",
@@ -204,7 +204,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let quoted = "$(sed 's/[\\\\\"]/\\\\&/g' /run/secrets/redis/password)";
             file(all, "redis-scripts", "start-redis", quoted, "$(echo PASSWORD | sed \"s/PASSWORD/$(cat /run/secrets/redis/password)/\")")
         }),
-        killer: Killer { step: "Redis runs with a password full of special characters", message: "Redis does not start" },
+        killer: Killer { step: "Redis runs with a base64 password", message: "sed takes characters of the password" },
     },
     Mutant {
         name: "sentinels-behind-the-policy",
@@ -220,7 +220,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-15",
         what: "the label app: catalog-api is lost from whom the policy lets in",
         change: Change::Objects(|all| remove(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/from/1/podSelector/matchLabels")),
-        killer: Killer { step: "new connections reach each Redis pod as listed", message: "label app: web reaches port 6379" },
+        killer: Killer { step: "and Prometheus reach the Redis pods", message: "label app: unrelated reaches port 6379" },
     },
     Mutant {
         name: "labels-of-the-set-for-its-clients",
@@ -230,7 +230,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let client = "/spec/ingress/0/from/1/podSelector/matchLabels/part-of";
             set(object(all, "NetworkPolicy", "redis"), client, json!("aikernel"))
         }),
-        killer: Killer { step: "new connections reach each Redis pod as listed", message: "does not reach port 6379" },
+        killer: Killer { step: "and Prometheus reach the Redis pods", message: "does not reach port 6379" },
     },
     Mutant {
         name: "plain-port-beside-tls",
@@ -258,7 +258,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-20",
         what: "overlays/five leaves minAvailable at 2",
         change: Change::Objects(|all| set(object(all, "PodDisruptionBudget", "redis"), "/spec/minAvailable", json!(2))),
-        killer: Killer { step: "the budget keeps 3 of 5 available", message: "it keeps 2 of 5" },
+        killer: Killer { step: "the budget keeps a majority of 5", message: "keeps 2 of 5" },
     },
     Mutant {
         name: "sentinels-that-are-gone-count",
@@ -353,7 +353,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-26",
         what: "maxmemory is the container's limit",
         change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "maxmemory 1gb", "maxmemory 3gb")),
-        killer: Killer { step: "its container may have 300 percent", message: "it may have 100 percent" },
+        killer: Killer { step: "maxmemory is below the memory limit", message: "maxmemory is 3221225472" },
     },
     Mutant {
         name: "never-rewritten",

@@ -144,7 +144,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S9",
         what: "the policy lets every pod of the namespace in",
         change: Change::Objects(|all| set(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/from/0/podSelector", json!({}))),
-        killer: Killer { step: "new connections reach each Redis pod", message: "app: mcp-calculator-server reaches port 6379" },
+        killer: Killer { step: "only the workloads that use Redis", message: "app: unrelated reaches port 6379" },
     },
     Mutant {
         name: "another-prefix",

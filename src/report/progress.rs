@@ -85,7 +85,11 @@ impl Progress {
     /// The line of a finished scenario; one that ended for the reason of an earlier guarantee names that.
     fn finished_line(&self, result: &ScenarioResult, as_first: Option<&str>) -> String {
         let standing = result.outcome.standing();
-        let (sign, paint) = if result.is_blocked() { super::terminal::BLOCKED } else { sign(standing) };
+        let (sign, paint) = match result.outcome {
+            Outcome::Passed if !result.warnings.is_empty() => super::terminal::WARNING,
+            _ if result.is_blocked() => super::terminal::BLOCKED,
+            _ => sign(standing),
+        };
         let reason = because(result).lines().next().unwrap_or_default();
         let told = match (&result.outcome, as_first) {
             (Outcome::Passed, _) => String::new(),

@@ -3,7 +3,7 @@
 use super::{
     Run, Style,
     causes::{Reason, ids, reasons, step_and_message, told, word},
-    caveats, remarks,
+    caveats, diagnostic, remarks,
     style::{Paint, harmless, plural, seconds},
     survival,
 };
@@ -24,6 +24,8 @@ const PROMISE: usize = 76;
 const TIME: usize = 10;
 /// The sign of what is blocked by another fault, and its colour.
 pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
+/// The sign of what holds with a warning, and its colour.
+pub(super) const WARNING: (&str, Paint) = ("⚠", Paint::Odd);
 
 /// Writes the whole report; `verbose` adds what was measured.
 pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
@@ -36,7 +38,10 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
     guarantees.retain(|guarantee| !survival::tells(guarantee));
     let title = format!("redis-conformance {} · target {}", run.version, run.target);
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
-    out.push_str(&survival::text(run, style, verbose));
+    let has_events = run.verdict.events().next().is_some();
+    if has_events {
+        out.push_str(&survival::text(run, style, verbose));
+    }
     let columns = Columns::of(&guarantees, style);
     let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
     let reasons = reasons(&guarantees);
@@ -55,6 +60,9 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
             let ids: Vec<&str> = blocked.iter().map(|guarantee| guarantee.id.as_str()).collect();
             let _ = writeln!(out, "  {} blocked by a fault below: {}", style.paint(BLOCKED.1, BLOCKED.0), ids.join(", "));
         }
+    }
+    if !has_events {
+        out.push_str(&diagnostic::all(&run.verdict.findings(), style));
     }
     // What an interrupted run did not get to needs no explanation.
     let is_wrong = |reason: &&Reason<'_, '_>| match reason.standing {
@@ -163,7 +171,7 @@ pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
 
 /// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there is to say.
 fn line(out: &mut String, guarantee: &Guarantee<'_>, columns: &Columns, style: &Style) {
-    let (sign, paint) = sign(guarantee.standing);
+    let (sign, paint) = if guarantee.warns() { WARNING } else { sign(guarantee.standing) };
     let promise = harmless(guarantee.promise);
     // A file has room for all of it.
     let room = if style.width.is_some() { columns.promise } else { columns.promise.max(Style::columns(&promise)) };
@@ -192,7 +200,7 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
     };
     let word = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing, guarantee.is_absent()) };
     let word = (guarantee.standing != Standing::Holds).then(|| word.to_owned());
-    scenarios.into_iter().chain(word).collect::<Vec<_>>().join(", ")
+    scenarios.into_iter().chain(word).chain(guarantee.warns().then(|| "warning".to_owned())).collect::<Vec<_>>().join(", ")
 }
 
 /// At most so many notes of these scenarios, without those that the report has elsewhere.

@@ -102,7 +102,7 @@ impl<'a> Facts<'a> {
     }
 
     /// The commands, hooks and mounted files of the server and of its init containers, without comments. They may hold secrets.
-    pub(super) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
+    pub(crate) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
         let containers = self.workload(server).into_iter().flat_map(|workload| workload.containers());
         let mut lines = Vec::new();
         for container in containers.filter(|container| container.init || container.pointer == server.id.pointer) {

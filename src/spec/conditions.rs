@@ -66,8 +66,8 @@ mod tests {
     fn a_tree_is_held_to_the_runbooks_that_it_marks_and_not_to_our_readme() {
         let tree = tempfile::tempdir().expect("a folder");
         std::fs::write(tree.path().join("README.md"), "```bash\n# runbook: failover\ntrue\n```\n").expect("written");
-        let steps = ["the runbook's \"failover\"", "the runbook's \"restore\"", "the table in", "a new Redis that loads"];
+        let steps = ["the runbook's \"failover\"", "the runbook's \"restore\"", "TLS is turned on", "a new Redis that loads"];
         assert_eq!(steps.map(|words| has_step(Some(tree.path()), words)), [true, false, false, true]);
-        assert_eq!(steps.map(|words| has_step(None, words)), [true, true, true, false]);
+        assert_eq!(steps.map(|words| has_step(None, words)), [true, true, true, true]);
     }
 }

@@ -8,6 +8,7 @@ mod faults;
 mod manifests;
 mod monitoring;
 mod phrase;
+mod recommendations;
 mod redis;
 mod runbook;
 mod servers;

@@ -3,8 +3,8 @@
 use crate::{
     manifest::{Place, roles},
     monitoring::{
-        Course, Dashboard, Expected, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble, monitored,
-        target,
+        Course, Dashboard, Expected, Labels, Measure, OF_THE_CLIENT, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble,
+        monitored, scrapes_more_than, target,
     },
     steps::{
         Failure, Step, World,
@@ -69,34 +69,57 @@ impl Stage {
         if rules.is_empty() { Err(Failure::absent("no alert rules for Prometheus")) } else { Ok(rules) }
     }
 
-    /// Lets Prometheus evaluate the alerts while something goes on; they must do what is expected.
+    /// Why a query may miss its series through no fault of its own.
+    fn doubt_about_labels(&self) -> Step<Option<String>> {
+        let set = self.set()?;
+        let is_unscraped = self.exporters()?.iter().any(|exporter| monitored(&set, exporter).is_err());
+        Ok(is_unscraped.then(|| "no ServiceMonitor scrapes the exporter, so the labels of its series are unknown".to_owned()))
+    }
+
+    /// Evaluates the alerts on simulated metrics. They must do what is expected.
     async fn alerts(&self, course: &Course, expected: Expected) -> Step {
         let rules = self.rules()?;
-        let course = &if rules.iter().any(Rule::expects_percent) { course.clone().with_hit_rate_in_percent() } else { course.clone() };
-        let seen = match Promtool::find()?.test(&rules, course, expected).await? {
-            Ok(()) => return Ok(()),
-            Err(Otherwise::Refused(words)) => return Err(Failure::violated(format!("Prometheus would not load the rules: {words}"))),
-            Err(Otherwise::Seen(seen)) => seen,
-        };
-        let alerts = rules.iter().filter(|rule| rule.is_alert);
-        let (what, alerts): (_, Vec<&Rule>) = match expected {
-            Expected::Silence(_) => {
-                ("an alert fires", alerts.filter(|alert| seen.contains(&format!("alertname={:?}", alert.name))).collect())
-            }
-            Expected::Alarm(_) => {
-                let looks = |alert: &&Rule| course.changed().any(|series| alert.reads(series));
-                ("no alert fires; what looks at it", alerts.filter(looks).collect())
-            }
-        };
-        let names: Vec<String> = alerts.iter().map(|alert| format!("{} at {}", alert.name, alert.place)).collect();
-        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-        let places = alerts.iter().map(|alert| alert.place.clone());
+        let Some(seen) = evaluate(&rules, course, expected).await? else { return Ok(()) };
+        let alerts = || rules.iter().filter(|rule| rule.is_alert);
+        if matches!(expected, Expected::Silence(_)) {
+            return Err(blame("an alert fires", &alerts().filter(|alert| has_fired(alert, &seen)).collect::<Vec<_>>()));
+        }
+        // By name, so that an alert with a wrong label is found too.
+        let watches =
+            |alert: &&Rule| alert.selectors.iter().any(|selector| course.changed().any(|series| series.name() == selector.name()));
+        let watching: Vec<&Rule> = alerts().filter(watches).collect();
+        if !watching.is_empty() {
+            let finds_series = watching.iter().all(|alert| course.series().any(|series| alert.reads(series)));
+            return Err(blame("no alert fires; what looks at it", &watching).unless(self.doubt_about_labels()?.filter(|_| !finds_series)));
+        }
         // An alert may watch the same thing through a metric that is not simulated.
         let is_unknown = |name: &&str| name.starts_with("redis_") && course.series().all(|series| series.name() != *name);
-        let unknown = rules.iter().flat_map(|rule| &rule.selectors).map(Selector::name).find(is_unknown).filter(|_| alerts.is_empty());
+        let unknown = rules.iter().flat_map(|rule| &rule.selectors).map(Selector::name).find(is_unknown);
+        let blind = alerts().find(|alert| !course.series().any(|series| alert.reads(series))).or(rules.first());
+        let failure = Failure::violated("no alert fires, and none reads a metric that changes");
         let doubt = unknown.map(|name| format!("a rule reads {name}, which is not simulated"));
-        Err(Failure::violated(format!("{what}: {names} (promtool saw {seen})")).standing_at(places).unless(doubt))
+        Err(failure.pointing_to(blind.map(|alert| alert.place.clone())).unless(doubt))
     }
+}
+
+/// Runs promtool. Returns the alerts that it saw if they are not as expected.
+async fn evaluate(rules: &[Rule], course: &Course, expected: Expected) -> Step<Option<String>> {
+    let course = &if rules.iter().any(Rule::expects_percent) { course.clone().with_hit_rate_in_percent() } else { course.clone() };
+    match Promtool::find()?.test(rules, course, expected).await? {
+        Ok(()) => Ok(None),
+        Err(Otherwise::Seen(seen)) => Ok(Some(seen)),
+        Err(Otherwise::Refused(words)) => Err(Failure::violated(format!("Prometheus would not load the rules: {words}"))
+            .pointing_to(rules.iter().find(|rule| words.contains(&rule.name)).map(|rule| rule.place.clone()))),
+    }
+}
+
+fn has_fired(alert: &Rule, seen: &str) -> bool {
+    seen.contains(&format!("alertname={:?}", alert.name))
+}
+
+fn blame(problem: &str, alerts: &[&Rule]) -> Failure {
+    let names: Vec<String> = alerts.iter().map(|alert| format!("{} at {}", alert.name, alert.place)).collect();
+    Failure::violated(format!("{problem}: {}", names.join(", "))).standing_at(alerts.iter().map(|alert| alert.place.clone()))
 }
 
 impl World {
@@ -181,7 +204,7 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
     let is_recorded = |selector: &Selector| rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
     let asked = rules.iter().flat_map(|rule| rule.selectors.iter().map(move |selector| (rule, selector)));
     let asked = asked.filter(|(_, selector)| !is_recorded(selector));
-    let asked: Vec<_> = asked.map(|(rule, selector)| (format!("{} at {}", rule.name, rule.place), selector.clone())).collect();
+    let asked: Vec<_> = asked.map(|(rule, selector)| (rule.name.clone(), rule.place.clone(), selector.clone())).collect();
     all_are_shown(world, &asked).await
 }
 
@@ -191,29 +214,72 @@ async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
     let (mut asked, dashboards) = (Vec::new(), world.stage.dashboards()?);
     for dashboard in dashboards {
         let selectors = dashboard.selectors().map_err(|words| Failure::violated_at(dashboard.place.clone(), words))?;
-        asked.extend(selectors.into_iter().map(|(title, selector)| (format!("panel {title:?} at {}", dashboard.place), selector)));
+        asked.extend(selectors.into_iter().map(|(title, selector)| (format!("panel {title:?}"), dashboard.place.clone(), selector)));
     }
     all_are_shown(world, &asked).await
 }
 
-/// Each selector, with who asks, finds a series.
-async fn all_are_shown(world: &mut World, asked: &[(String, Selector)]) -> Step {
+/// Each selector must find a series. It comes with the name and the location of the alert or panel that has it.
+async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -> Step {
     let shown: Vec<Sample> = world.scrapes().await?.into_iter().flatten().collect();
+    if shown.iter().any(|sample| sample.name() == "redis_up" && sample.value < 1.0) {
+        return Err(Failure::skipped("an exporter does not reach its Redis, so its series are unknown"));
+    }
     let is_of_others = |name: &str| OF_OTHERS.iter().any(|other| name == *other || other.ends_with('_') && name.starts_with(other));
     let (elsewhere, here): (Vec<_>, Vec<_>) =
-        asked.iter().partition(|(_, selector)| selector.name().starts_with("aikernel_") || is_of_others(selector.name()));
+        asked.iter().partition(|(.., selector)| selector.name().starts_with("aikernel_") || is_of_others(selector.name()));
     if here.is_empty() {
-        return Err(Failure::violated("nothing asks for any series of Redis"));
+        return Err(Failure::violated("nothing asks for any series of Redis").pointing_to(asked.first().map(|(_, place, _)| place.clone())));
     }
-    let missing = here.iter().filter(|(_, selector)| !shown.iter().any(|sample| selector.finds(sample)));
-    let missing: Vec<String> = missing.map(|(who, selector)| format!("{selector}, for which {who} asks")).collect();
+    let missing: Vec<_> = here.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))).collect();
     if !missing.is_empty() {
-        return Err(Failure::violated(format!("no exporter shows {}", missing.join("; "))));
+        let names: Vec<String> =
+            missing.iter().map(|(who, place, selector)| format!("{selector}, for which {who} at {place} asks")).collect();
+        let failure = Failure::violated(format!("no exporter shows {}", names.join("; ")));
+        return Err(failure.standing_at(missing.iter().map(|(_, place, _)| place.clone())).unless(world.stage.doubt_about_labels()?));
     }
-    let others: BTreeSet<&str> = elsewhere.iter().map(|(_, selector)| selector.name()).collect();
-    let others: Vec<&str> = others.into_iter().collect();
-    world.stage.note(format!("{} selectors find their series; not looked for: {}", here.len(), others.join(", ")));
+    let others: BTreeSet<&str> = elsewhere.iter().map(|(.., selector)| selector.name()).collect();
+    world.stage.note(format!("{} selectors find their series; not looked for: {}", here.len(), Vec::from_iter(others).join(", ")));
     Ok(())
+}
+
+/// If an alert reads a metric of the cache's client, a ServiceMonitor or PodMonitor must select more than the exporter.
+#[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
+async fn the_client_is_scraped(world: &mut World) -> Step {
+    let (set, rules) = (world.stage.set()?, world.stage.rules()?);
+    let reads_client = |rule: &&Rule| rule.selectors.iter().any(|selector| OF_THE_CLIENT.contains(&selector.name()));
+    match rules.iter().find(reads_client) {
+        Some(rule) if !scrapes_more_than(&set, &world.stage.exporters()?[0]) => Err(Failure::violated_at(
+            rule.place.clone(),
+            format!("{} reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of the manifests scrapes", rule.name),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Simulates each failure at its worst. Every alert whose metrics are simulated must fire at least once, whatever the others do.
+#[then("each alert can fire")]
+async fn each_alert_can_fire(world: &mut World) -> Step {
+    let (rules, courses) = (world.stage.rules()?, Course::worst_cases(&world.stage.targets()?));
+    // Alerts for two levels of severity often share a name.
+    let numbered: Vec<Rule> = rules.iter().enumerate().map(|(index, rule)| rule.with_alert_name(format!("alert{index}"))).collect();
+    let is_simulated = |selector: &Selector| {
+        selector.name().starts_with("aikernel_") || courses[0].series().any(|series| series.name() == selector.name())
+    };
+    let mut silent: Vec<(&Rule, &Rule)> = rules.iter().zip(&numbered).collect();
+    silent.retain(|(rule, _)| rule.is_alert && !rule.selectors.is_empty() && rule.selectors.iter().all(is_simulated));
+    for course in &courses {
+        if silent.is_empty() {
+            break;
+        }
+        let seen = evaluate(&numbered, course, Expected::Silence(Course::CHANGE + Course::REST)).await?.unwrap_or_default();
+        silent.retain(|(_, numbered)| !has_fired(numbered, &seen));
+    }
+    if silent.is_empty() {
+        return Ok(());
+    }
+    let silent: Vec<&Rule> = silent.into_iter().map(|(alert, _)| alert).collect();
+    Err(blame("no simulated failure makes this alert fire", &silent).unless(world.stage.doubt_about_labels()?))
 }
 
 /// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.

@@ -7,12 +7,12 @@ mod template;
 pub(super) mod tenants;
 
 use crate::{
-    manifest::{Place, Workload},
+    manifest::{ObjectKey, Place, Workload},
     steps::{
         Failure, Step, World,
         phrase::rows,
         servers::tenants::nobody_on,
-        stage::servers::{CALCULATOR, Server, Where, services, targets, variable},
+        stage::servers::{CALCULATOR, Server, Where, database, services, targets, variable},
     },
     traffic::{Endpoint, Secret},
 };
@@ -93,6 +93,28 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
         }
         None => Ok(()),
     }
+}
+
+/// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its own. Without a number it uses 0.
+#[then("no other workload uses the database of a server")]
+async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
+    let (set, servers, redis) = (world.stage.set()?, world.stage.databases()?, world.stage.redis()?.workload);
+    let is_known = |key: ObjectKey| {
+        key == redis
+            || servers
+                .iter()
+                .any(|server| server.workload.key() == key && (server.database.is_some() || server.ports.contains(&CALCULATOR)))
+    };
+    for workload in set.workloads().filter(|workload| workload.lasts() && !is_known(workload.object.key())) {
+        let by_default = || variable(&set, &workload, "REDIS_HOST").map(|(_, place)| (0, place));
+        if let Some((number, place)) = database(&set, &workload).or_else(by_default)
+            && let Some(server) = servers.iter().find(|server| server.database == Some(number))
+        {
+            let text = format!("{} uses database {number}, which belongs to {}", workload.object.key(), server.workload.key());
+            return Err(Failure::violated_at(place, text));
+        }
+    }
+    Ok(())
 }
 
 /// Writes 20 keys for each server, with the address, database and password from the server's own environment.

@@ -13,6 +13,7 @@ use crate::{
         data::Data,
         failure::{Failure, Step},
         faults::FaultLog,
+        recommendations::Recommendations,
         stage::Stage,
         survival::Trial,
     },
@@ -33,6 +34,7 @@ pub struct World {
     /// What any manifests' Redis keeps.
     pub(super) trial: Trial,
     pub(super) applications: Applications,
+    pub(super) recommendations: Recommendations,
 }
 
 impl World {
@@ -45,6 +47,7 @@ impl World {
             fault: FaultLog::default(),
             trial: Trial::default(),
             applications: Applications::default(),
+            recommendations: Recommendations::default(),
         }
     }
 

@@ -46,13 +46,12 @@ impl Reported {
 }
 
 impl Finding {
-    /// The finding for what may be a Redis and has no result.
-    pub(crate) fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
-        let (id, severity, basis) = ("not-tested".into(), Severity::Untested, Basis::Observed);
+    /// An observed warning without an event, evidence or fix.
+    pub(crate) fn warning(id: &str, subject: String, text: String, place: Option<Place>) -> Self {
         Self {
-            id,
-            severity,
-            basis,
+            id: id.into(),
+            severity: Severity::Warning,
+            basis: Basis::Observed,
             text,
             place,
             subject,
@@ -62,6 +61,11 @@ impl Finding {
             values_key: None,
             accepted: None,
         }
+    }
+
+    /// The finding for what may be a Redis and has no result.
+    pub(crate) fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
+        Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
     }
 
     pub(super) fn merge(&mut self, mut other: Self) {
@@ -110,27 +114,14 @@ impl fmt::Display for Finding {
 impl Survival {
     /// An observed finding about this Redis and event.
     pub(crate) fn finding(&self, id: &str, severity: Severity, text: String) -> Finding {
-        let (subject, events) = (self.redis.clone(), vec![self.event]);
-        Finding {
-            id: id.into(),
-            severity,
-            basis: Basis::Observed,
-            text,
-            place: None,
-            subject,
-            events,
-            evidence: Vec::new(),
-            fix: None,
-            values_key: None,
-            accepted: None,
-        }
+        Finding { severity, events: vec![self.event], ..Finding::warning(id, self.redis.clone(), text, None) }
     }
 }
 
 impl ScenarioResult {
     /// Its findings. Without any, its causes stand in. A failed event always has an error.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let Some(survival) = &self.survival else { return Vec::new() };
+        let Some(survival) = &self.survival else { return self.warnings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
         let severity = if failed { Severity::Error } else { Severity::Warning };
         let derived = |text: &str, place| Finding { place, ..survival.finding(SURVIVAL, severity, text.into()) };
@@ -160,6 +151,14 @@ impl Verdict {
                 }
                 let excerpt = finding.place.as_ref().and_then(|place| survival.details.excerpts.get(&place.to_string())).cloned();
                 all.push(Reported { finding, system: scenario.system.clone(), excerpt, of_compose: survival.details.of_compose });
+            }
+        }
+        for scenario in &self.scenarios {
+            for warning in &scenario.warnings {
+                let is_same = |known: &Finding| (&known.id, &known.text, &known.place) == (&warning.id, &warning.text, &warning.place);
+                if !all.iter().any(|known| known.system == scenario.system && is_same(&known.finding)) {
+                    all.push(Reported::new(warning.clone(), &scenario.system, None));
+                }
             }
         }
         all.sort_by_key(|reported| Reverse(reported.finding.severity));

@@ -35,6 +35,12 @@ pub(crate) fn hold_on(target: &str) {
         assert!(scenarios.iter().any(|(outcome, _)| outcome == "passed"), "{guarantee} is not proven at all on {target}");
     }
     assert_eq!(code, Some(0));
+    // The example manifests follow every other recommendation.
+    let findings = report["findings"].as_array().expect("findings").iter();
+    let warnings: Vec<String> = findings.map(|finding| format!("{} {}", finding["id"], finding["text"])).collect();
+    let expected = [("MCP-P14", "restores nothing"), ("HA-14", "placeholder"), ("HA-21", "restores nothing"), ("HA-16", "cache's client")];
+    let is_there = |(id, text): &(&str, &str)| warnings.iter().any(|warning| warning.contains(id) && warning.contains(text));
+    assert!(warnings.len() == expected.len() && expected.iter().all(is_there), "{warnings:#?}");
     let of = |prefix: &str| outcomes.keys().filter(|id| id.starts_with(prefix)).count();
     assert_eq!((of("MCP-P"), of("MCP-R"), of("MCP-S"), of("BUS-"), of("HA-")), (15, 5, 9, 15, 27), "{:?}", outcomes.keys());
 }

@@ -1,13 +1,14 @@
 //! Phrases about the password: who must give it, and who could read it.
 
 use crate::{
-    manifest::{ObjectKey, Place, Workload, json},
-    steps::{Failure, Step, World, stage::Stage},
+    manifest::{Index, Object, ObjectKey, Workload, json},
+    rules::Facts,
+    steps::{Failure, Step, World, manifests::secrets::key_place, stage::Stage},
     traffic::{Answer, Endpoint, Secret},
 };
 use cucumber::{given, then};
-use serde_json::json;
-use std::sync::Arc;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// What `openssl rand -base64` may give, and what a shell or a configuration file takes for its own.
 const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
@@ -15,31 +16,64 @@ const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
 /// What the document's `openssl rand -base64 32` may give.
 const BASE64: &str = "q7/Zk+3vTn0x//8bRw+YdL5sJm2HcA9uEe1oGi4PfX0=";
 
+const PLACEHOLDERS: [&str; 3] = ["changeme", "replaceme", "yourpassword"];
+
+/// The password in the manifests.
+struct Source {
+    secret: ObjectKey,
+    key: String,
+    value: String,
+}
+
+/// The decoded entries of a Secret.
+fn entries(secret: &Object) -> BTreeMap<String, String> {
+    let data = json::map(&secret.json, "/data").iter();
+    let decoded = data.filter_map(|(key, value)| Some((key.clone(), String::from_utf8(json::bytes(value)?).ok()?)));
+    decoded.chain(json::texts(&secret.json, "/stringData")).collect()
+}
+
 impl Stage {
-    /// The Secret and the key that hold the password.
-    fn password_source(&self) -> Step<(ObjectKey, String)> {
+    /// The entry of a Secret that the Redis pod reads as a variable or a file, and that holds the password.
+    fn password_source(&self) -> Step<Source> {
         let (role, set) = (self.redis()?.role, self.set()?);
-        let known = role.password.and_then(|password| password.value);
-        let mut found = std::collections::BTreeSet::new();
-        for given in self.passwords_in_pod(&role.server.id)?.into_iter().filter(|given| known.is_none() || given.value == known) {
+        let mut found = Vec::new();
+        for given in self.passwords_in_pod(&role.server.id)? {
             let Some(secret) = given.source.and_then(|(key, _)| set.get(&key)).filter(|source| source.kind() == "Secret") else { continue };
             // A mounted file may have another name than its key.
-            let encoded = json::map(&secret.json, "/data")
-                .iter()
-                .filter_map(|(key, value)| Some((key.clone(), String::from_utf8(json::bytes(value)?).ok()?)));
-            let entries = encoded.chain(json::texts(&secret.json, "/stringData"));
-            found.extend(
-                entries
-                    .filter(|(_, value)| Some(value.trim()) == given.value.as_deref().map(str::trim))
-                    .map(|(key, _)| (secret.key(), key)),
-            );
+            let own = entries(secret).into_iter().filter(|(_, value)| Some(value.trim()) == given.value.as_deref().map(str::trim));
+            found.extend(own.map(|(key, value)| Source { secret: secret.key(), key, value: value.trim().to_owned() }));
         }
-        if found.len() > 1 && known.is_none() {
+        // Before Redis runs, `requirepass` may be a placeholder that a script replaces.
+        let known = role.password.and_then(|password| password.value);
+        if let Some(known) = known.filter(|known| self.applied().is_ok() || found.iter().any(|source| source.value == known.trim())) {
+            found.retain(|source| source.value == known.trim());
+        }
+        // The others may be a user's name, a certificate, or a file that quotes the password.
+        found.sort_by_key(|source| (!source.key.to_lowercase().contains("pass"), source.value.len()));
+        if let [first, others @ ..] = &found[..]
+            && others.iter().any(|other| {
+                !other.value.contains(&first.value)
+                    && other.key.to_lowercase().contains("pass") == first.key.to_lowercase().contains("pass")
+            })
+        {
             return Err(Failure::skipped(format!("the manifests do not show which of {} Secret keys is the password", found.len())));
         }
-        found
-            .pop_first()
-            .ok_or_else(|| Failure::violated("the password comes from no Secret").pointing_to(self.place_of_setting(&["requirepass"])))
+        let missing = || Failure::violated("the password comes from no Secret").pointing_to(self.place_of_setting(&["requirepass"]));
+        found.into_iter().next().ok_or_else(missing)
+    }
+
+    /// The Redis pod must mount the password, and other users must not be able to read that file.
+    fn password_is_mounted_privately(&self) -> Step {
+        let (Source { secret, key, .. }, object) = (self.password_source()?, self.redis_object()?);
+        let modes = Workload::of(&object).map(|workload| mounted_modes(&workload, &secret.name, &key)).unwrap_or_default();
+        match modes.iter().find(|(mode, _)| mode & 0o007 != 0) {
+            Some((mode, volume)) => Err(Failure::violated_at(
+                object.place_of(&format!("{volume}/secret/defaultMode")),
+                format!("{secret} is mounted with mode {mode:04o}: every user of the container can read it"),
+            )),
+            None if modes.is_empty() => Err(Failure::violated_at(object.place.clone(), format!("{secret} is not mounted as a file"))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -62,14 +96,16 @@ fn mounted_modes(workload: &Workload<'_>, secret: &str, key: &str) -> Vec<(u64, 
 /// A container of the Redis pod must mount the password's Secret, with a mode that gives other users no access.
 #[then("the password's Secret is mounted with a restricted mode")]
 async fn the_secret_is_mounted(world: &mut World) -> Step {
-    let ((secret, key), object) = (world.stage.password_source()?, world.stage.redis_object()?);
-    let modes = Workload::of(&object).map(|workload| mounted_modes(&workload, &secret.name, &key)).unwrap_or_default();
-    match modes.iter().find(|(mode, _)| mode & 0o007 != 0) {
-        Some((mode, volume)) => Err(Failure::violated_at(
-            object.place_of(volume),
-            format!("{secret} is mounted with mode {mode:04o}: every user of the container can read it"),
-        )),
-        None if modes.is_empty() => Err(Failure::violated_at(object.place.clone(), format!("{secret} is not mounted as a file"))),
+    world.stage.password_is_mounted_privately()
+}
+
+/// The password in the manifests must not contain `change me`, `replace me` or `your password`, however they are spelt.
+#[then("the password is no placeholder")]
+async fn the_password_is_no_placeholder(world: &mut World) -> Step {
+    let Source { secret, key, value } = world.stage.password_source()?;
+    let letters: String = value.to_lowercase().matches(char::is_alphabetic).collect();
+    match world.stage.written()?.get(&secret).filter(|_| PLACEHOLDERS.iter().any(|words| letters.contains(words))) {
+        Some(object) => Err(Failure::violated_at(key_place(object, &key), format!("{secret} holds a placeholder; generate a password"))),
         None => Ok(()),
     }
 }
@@ -107,35 +143,22 @@ impl World {
 /// The password must be a Secret that is mounted as a private file, and no readable copy of it may exist in the container.
 #[then("the password lies in a file that others cannot read")]
 async fn the_password_lies_in_a_file(world: &mut World) -> Step {
-    let (redis, container) = (world.stage.redis()?, world.stage.redis_container().await?);
-    let source = redis.role.password.as_ref().and_then(|password| password.source.clone());
-    let Some((secret, key)) = source else {
-        return Err(Failure::violated("the password comes from no Secret").pointing_to(world.stage.place_of_setting(&["requirepass"])));
-    };
-    let object = world.stage.redis_object()?;
-    let volumes = json::list(&object.json, &format!("{}/spec/volumes", redis.template));
-    let at = volumes.iter().position(|volume| volume["secret"]["secretName"] == secret.name.as_str());
-    let Some((at, volume)) = at.and_then(|at| Some((at, volumes.get(at)?))) else {
-        return Err(Failure::violated(format!("{secret} is mounted as no file")).pointing_to(Some(object.place.clone())));
-    };
-    let place: Place = object.place_of(&format!("{}/spec/volumes/{at}/secret/defaultMode", redis.template));
+    world.stage.password_is_mounted_privately()?;
+    let (redis, object, container) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.redis_container().await?);
     let mounts = json::list(&object.json, &format!("{}/volumeMounts", redis.container_pointer()));
-    let mount = mounts.iter().find(|mount| mount["name"] == volume["name"]).and_then(|mount| mount["mountPath"].as_str());
-    let mount = mount.ok_or_else(|| Failure::violated_at(place.clone(), format!("Redis does not mount {secret}")))?;
-    let file = format!("{mount}/{key}");
-    let mode = world.stage.ask(&container, &["stat", "-L", "-c", "%a", &file]).await?;
-    if !mode.ends_with('0') {
-        return Err(Failure::violated_at(place, format!("{file} has mode {mode}: every user of the container can read it")));
+    let folders = mounts.iter().map(|mount| json::text(mount, "/mountPath")).chain(["/tmp"]);
+    // The password goes by standard input, so that no process list shows it.
+    let script = "read -r password; find -L \"$@\" -type f -perm -004 | while read -r file; do \
+        printf '%s\\n' \"$password\" | grep -lF -f - \"$file\"; done; echo searched";
+    let command: Vec<&str> = ["sh", "-c", script, "sh"].into_iter().chain(folders).collect();
+    let password = world.stage.password_source()?.value + "\n";
+    let output = world.stage.target().await?.exec(&container, &command, password.as_bytes()).await?;
+    match String::from_utf8_lossy(&output.stdout).lines().collect::<Vec<_>>()[..] {
+        [] => Err(Failure::broken(format!("cannot search {container}: {}", String::from_utf8_lossy(&output.stderr)))),
+        [_] => Ok(()),
+        [copy, ..] => Err(Failure::violated(format!("the password is also in {copy}, which every user of the container can read"))
+            .pointing_to(world.stage.place_of_field("/command"))),
     }
-    // What a start script writes of it must be as close.
-    let folders: Vec<&str> = mounts.iter().filter_map(|mount| mount["mountPath"].as_str()).collect();
-    let script = format!("find -L {} /tmp -type f -perm -004 -exec grep -lF -f {file} {{}} + 2>/dev/null || true", folders.join(" "));
-    let copies = world.stage.ask(&container, &["sh", "-c", &script]).await?;
-    if !copies.is_empty() {
-        return Err(Failure::violated(format!("the password is also in {}, which everybody can read", copies.replace('\n', ", "))));
-    }
-    world.stage.note(format!("{file} has mode {mode}"));
-    Ok(())
 }
 
 /// Puts a password with quotes, spaces and `$` into the Secret of the manifests, applies them and waits until Redis is ready.
@@ -152,17 +175,35 @@ async fn runs_with_a_base64_password(world: &mut World) -> Step {
 
 async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     let mut set = world.stage.take_set(".").await?.as_ref().clone();
-    let (key, name) = world.stage.password_source()?;
-    let secret = set.objects.iter_mut().find(|object| object.key() == key);
-    let secret = secret.ok_or_else(|| Failure::broken(format!("{key} is not in its set")))?;
-    if let Some(data) = secret.json["data"].as_object_mut() {
-        data.shift_remove(&name);
+    let old = world.stage.password_source()?.value;
+    for secret in set.objects.iter_mut().filter(|object| object.kind() == "Secret") {
+        for (key, value) in entries(secret) {
+            // A configuration file, or the exporter's file of passwords, has it in quotes.
+            let quoted = || value.replace(&json!(old).to_string(), &json!(password).to_string());
+            let new = if value.trim() == old { password.to_owned() } else { quoted() };
+            if new != value {
+                secret.json["stringData"][&key] = json!(new);
+                secret.json.get_mut("data").and_then(Value::as_object_mut).map(|data| data.shift_remove(&key));
+            }
+        }
     }
-    secret.json["stringData"][&name] = json!(password);
     world.stage.evidence().secret(password);
     world.stage.keep_set(Arc::new(set.clone()));
     world.stage.apply(&set.objects).await?;
-    world.redis_becomes_ready(None).await
+    let (roles, redis) = (world.stage.roles()?, world.stage.redis()?.role);
+    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &redis };
+    let is_special = |rest: &str| {
+        rest.starts_with(|delimiter: char| delimiter.is_ascii_punctuation() && (password.contains(delimiter) || password.contains('&')))
+    };
+    let substitutes =
+        |line: &str| line.contains("sed ") && line.to_lowercase().contains("pass") && line.split("\"s").skip(1).any(is_special);
+    let sed = roles.servers().flat_map(|server| facts.lines(server)).find(|(line, _)| substitutes(line));
+    match (world.redis_becomes_ready(None).await, sed) {
+        (Err(failure), Some((_, place))) if failure.is_violation() => {
+            Err(Failure::violated_at(place, format!("{failure}; sed takes characters of the password for its own syntax")))
+        }
+        (ready, _) => ready,
+    }
 }
 
 #[cfg(test)]

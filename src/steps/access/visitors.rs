@@ -86,7 +86,9 @@ impl Stage {
         });
         let pod = lone_pod(namespace, &pod, &json!(peer.labels), NOBODY, greeter);
         let mut objects = self.namespaces_in_no_file(std::slice::from_ref(&pod)).await?;
-        if !objects.is_empty() {
+        if let [made] = &mut objects[..] {
+            // Policies from before Kubernetes labelled namespaces select them by this label.
+            made.json["metadata"]["labels"] = json!({ "name": namespace });
             // A policy may speak of the namespace, which on a cluster has another name from now on.
             target.apply(&objects).await?;
             objects = self.set()?.of_kind("NetworkPolicy").cloned().collect();
@@ -127,7 +129,7 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
 impl World {
     pub(super) async fn try_connections(&mut self, connections: Vec<Connection>) -> Step {
         self.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-        let (members, place) = (self.everybody().await?.every_redis().await?, self.stage.place_of_policy());
+        let (members, place) = (self.everybody().await?.every_redis().await?, self.stage.place_of_policy("/spec/ingress"));
         let workload = self.stage.redis()?.workload;
         let mut unasked = None;
         let mut asked = Vec::new();
@@ -178,7 +180,7 @@ impl World {
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
     let visitor = world.stage.visitor(&peer).await?;
-    let (target, group, place) = (world.stage.target().await?, world.group().await?, world.stage.place_of_policy());
+    let (target, group, place) = (world.stage.target().await?, world.group().await?, world.stage.place_of_policy("/spec/egress"));
     // Somebody must reach it, or silence would prove nothing.
     let client = world.client().await?;
     if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT).await? {
@@ -198,8 +200,8 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
 }
 
 impl Stage {
-    /// Where the policy of Redis stands, or its workload where it has none.
-    fn place_of_policy(&self) -> Option<Place> {
-        self.place_around(|redis| redis.role.policies.clone(), "/spec")
+    /// The location of a field of Redis' policy, or of its workload if it has no policy.
+    fn place_of_policy(&self, field: &str) -> Option<Place> {
+        self.place_around(|redis| redis.role.policies.clone(), field)
     }
 }

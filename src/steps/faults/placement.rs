@@ -97,7 +97,7 @@ async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
             }
             let events = target.list("Event", Some(&redis.workload.namespace)).await?;
             let waits = pods.iter().filter(|pod| !json::has(pod, "/spec/nodeName")).map(|pod| last_event_of(&events, pod));
-            let waits = waits.into_iter().find(|event| event.contains("anti-affinity"));
+            let waits = waits.into_iter().find(|event| event.contains("anti-affinity") || event.contains("topology spread"));
             Ok(waits.map_or_else(|| Look::NotYet(format!("{placed} of {wanted} are on a node")), Look::Ready))
         })
         .await

@@ -33,7 +33,7 @@ async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, exp
 }
 
 /// Where the key of a Secret stands.
-fn key_place(secret: &Object, key: &str) -> Place {
+pub(in crate::steps) fn key_place(secret: &Object, key: &str) -> Place {
     let list = if secret.json["stringData"].get(key).is_some() { "stringData" } else { "data" };
     secret.place_of(&pointer::join(&format!("/{list}"), key))
 }

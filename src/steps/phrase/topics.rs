@@ -23,7 +23,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ("What Redis keeps at an event", &["survival/"]),
     ("Restarting Redis", &["faults/ending.rs", "faults/rollout.rs"]),
     ("Your own application: requests, answers and restarts", &["application/"]),
-    ("Stopping and draining nodes", &["faults/node.rs", "faults/eviction.rs", "faults/placement.rs"]),
+    ("Stopping and draining nodes", &["faults/node.rs", "faults/eviction.rs", "manifests/budget.rs", "faults/placement.rs"]),
     (
         "Making Redis unavailable",
         &[
@@ -55,6 +55,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
         &["manifests.rs", "manifests/pods.rs", "manifests/exposure.rs", "manifests/secrets.rs", "manifests/kustomization.rs"],
     ),
     ("Passwords, TLS and network policies", &["access/passwords.rs", "access/tls.rs", "access/visitors.rs", "access/peers.rs"]),
+    ("Recommendations and rules", &["recommendations.rs"]),
     ("Runbooks and documented commands", &["runbook.rs", "runbook/"]),
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
     ("Applications that cache in Redis", &["servers/cache/"]),

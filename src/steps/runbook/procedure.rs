@@ -6,7 +6,6 @@ use crate::{
     target::ContainerRef,
     traffic::Endpoint,
     trust,
-    verdict::REFUTED,
     wait::{Look, Until},
 };
 use cucumber::{gherkin, then, when};
@@ -94,14 +93,18 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     Ok(())
 }
 
-/// Reads back all acknowledged writes and reports whether the restore worked. Fails if only some are back.
+/// Reads back all acknowledged writes. It warns if the restore brought back none, and fails if only some are back.
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
 async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
     let (_, comparison) = world.comparison().await?;
-    if comparison.is_lost() {
-        world.stage.note(format!("{REFUTED}copying dump.rdb into the pod and deleting the pod restores nothing"));
-    } else if !comparison.is_whole() {
-        return Err(Failure::violated(format!("the restore is incomplete: {comparison}")));
+    if comparison.is_whole() {
+        return Ok(());
     }
-    Ok(())
+    let place = world.stage.place_of_setting(&["appendonly"]);
+    if !comparison.is_lost() {
+        return Err(Failure::violated(format!("the restore is incomplete: {comparison}")).pointing_to(place));
+    }
+    let text = "copying dump.rdb into the pod and restarting it restores nothing: Redis overwrites the file when it stops, \
+        and prefers its append-only file or its master's data when it starts";
+    world.warn(Failure::violated(text).pointing_to(place))
 }

@@ -3,7 +3,7 @@
 use super::tenants::words;
 use crate::{
     manifest::{ManifestSet, Object, Place},
-    steps::{Failure, Step, World},
+    steps::{Failure, Step, World, stage::servers},
 };
 use cucumber::when;
 use serde_json::json;
@@ -61,6 +61,14 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
         ))
     };
     let mut added = ManifestSet::parse(&fill(&template, &name, port, database), &path).map_err(|error| unfilled(error.to_string()))?;
+    for (number, place) in added.workloads().filter_map(|workload| servers::database(&added, &workload)) {
+        if let Some(server) = servers.iter().find(|server| server.database == Some(number)) {
+            world.warn(Failure::violated_at(
+                place,
+                format!("the template has database {number}, which belongs to {}", server.workload.key()),
+            ))?;
+        }
+    }
     for object in &mut added.objects {
         set_database(object, database);
         // A kustomization would add the namespace.

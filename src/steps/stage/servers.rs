@@ -83,7 +83,7 @@ pub(in crate::steps) fn variable(set: &ManifestSet, workload: &Workload<'_>, nam
 }
 
 /// The database number that the server's environment gives it, alone or at the end of an address, and where.
-fn database(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
+pub(in crate::steps) fn database(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
     let alone = variable(set, workload, "REDIS_DB").and_then(|(number, place)| Some((number.trim().parse().ok()?, place)));
     alone.or_else(|| {
         let (address, place) = variable(set, workload, "REDIS_URL")?;

@@ -200,6 +200,19 @@ impl Stage {
         Ok(())
     }
 
+    /// Starts the server with this name if its own image is available, and returns whether it crashes.
+    pub(super) async fn crashes(&mut self, name: &str) -> Step<bool> {
+        let server = self.find_server(name)?;
+        if server.is_example || self.applied()?.without_program.iter().any(|without| without.owner == server.workload) {
+            return Ok(false);
+        }
+        self.start_server(&server).await?;
+        match self.ready_pod(&server, None).await {
+            Err(failure) if failure.is_violation() => Ok(true),
+            started => started.map(|_| false),
+        }
+    }
+
     /// Waits until the server has one pod, which is ready and is not the one with the uid `replaced`.
     pub(super) async fn ready_pod(&mut self, server: &Server, replaced: Option<&Value>) -> Step<Value> {
         let (target, namespace) = (self.target().await?, Some(server.workload.namespace.as_str()));
@@ -238,7 +251,9 @@ impl World {
             self.stage.start_server(server).await?;
         }
         for server in &mut servers {
-            self.stage.ready_pod(server, None).await?;
+            // Its crash is one fault, which the step about `REDIS_PORT` reports.
+            let doubt = self.stage.injected_port(&server.workload)?.filter(|_| !server.is_example).map(|(text, _)| text);
+            self.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
             if let Some(known) = self.data.tenants.servers.get(&server.name) {
                 *server = known.clone();
                 self.list_tools(server)

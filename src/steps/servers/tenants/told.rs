@@ -1,10 +1,16 @@
 //! Changes the environment variables by which servers find Redis.
 
 use crate::{
-    manifest::{Workload, json::list},
-    steps::{Step, World},
+    manifest::{ObjectKey, Place, Workload, json::list},
+    steps::{
+        Failure, Step, World,
+        stage::{
+            Stage,
+            servers::{SERVERS, variable},
+        },
+    },
 };
-use cucumber::given;
+use cucumber::{given, then};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -16,6 +22,38 @@ pub(super) fn set_variable(container: &mut Value, name: &str, value: &str) {
 
 pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     spec["containers"].as_array_mut().into_iter().flatten()
+}
+
+impl Stage {
+    /// The problem of a server that leaves `REDIS_PORT` to its default, if Kubernetes sets that variable for a Service named `redis`.
+    pub(super) fn injected_port(&self, server: &ObjectKey) -> Step<Option<(String, Place)>> {
+        let set = self.set()?;
+        let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
+        let service = set.get(&ObjectKey { kind: "Service".into(), namespace: server.namespace.clone(), name: "redis".into() });
+        let has_address = service.is_some_and(|service| service.str_at("/spec/clusterIP") != Some("None"));
+        let has_links = workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec())) != Some(&json!(false));
+        let mut variables = workload.containers().flat_map(|container| set.environment(&container));
+        if !has_address || !has_links || variables.any(|variable| ["REDIS_PORT", "REDIS_URL"].contains(&variable.name.as_str())) {
+            return Ok(None);
+        }
+        let text = format!("Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or enableServiceLinks: false");
+        let host = variable(&set, &workload, "REDIS_HOST").map(|(_, place)| place);
+        Ok(Some((text, host.unwrap_or_else(|| workload.object.place_of(&workload.pod_spec())))))
+    }
+}
+
+/// Kubernetes sets it to `tcp://…` for a Service named `redis`. A server that gets it and crashes is a violation, any other a warning.
+#[then("no server depends on the default of REDIS_PORT")]
+async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
+    for server in world.stage.databases()?.iter().filter(|server| server.database.is_some()) {
+        let Some((text, place)) = world.stage.injected_port(&server.workload.key())? else { continue };
+        let name = SERVERS.iter().find(|(_, port, _)| server.ports.contains(port)).map_or(server.workload.name(), |(name, ..)| name);
+        if world.stage.crashes(name).await? {
+            return Err(Failure::violated_at(place, format!("the server crashes: {text}")));
+        }
+        world.warn(Failure::violated_at(place, text))?;
+    }
+    Ok(())
 }
 
 impl World {

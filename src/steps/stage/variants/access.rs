@@ -2,7 +2,7 @@
 
 use super::edit::{Program, add_options, field, put, set_variable};
 use crate::{
-    manifest::{ManifestSet, Roles, Workload, json, roles::ContainerId},
+    manifest::{ManifestSet, Object, Roles, Workload, json, roles::ContainerId},
     steps::{
         Failure, Step,
         stage::{
@@ -14,7 +14,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const PASSWORD: &str = "password-of-the-derived-variant";
+/// It has the special characters of `openssl rand -base64`.
+const PASSWORD: &str = "password/of+the/derived+variant=";
 /// The Secret that the document names for certificates.
 pub(in crate::steps) const TLS_SECRET: &str = "redis-tls";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
@@ -52,7 +53,8 @@ pub(super) fn require_password(set: &mut ManifestSet) -> Step {
 /// Policies add up, so a tree that already has one for Redis is tested with its own.
 pub(super) fn restrict_network(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    if redis.role.policies.iter().filter_map(|key| set.get(key)).any(|policy| json::has(&policy.json, "/spec/ingress/0")) {
+    let is_for_egress = |policy: &Object| json::list(&policy.json, "/spec/policyTypes") == ["Egress"];
+    if !redis.role.policies.iter().filter_map(|key| set.get(key)).all(is_for_egress) {
         return Ok(());
     }
     let peer = |workload: &Workload<'_>| {

@@ -1,0 +1,63 @@
+//! Checks that go beyond what a document promises. If one fails, its scenario passes with a warning.
+
+use crate::{
+    manifest::Index,
+    rules,
+    steps::{Failure, Step, World},
+    verdict::{Outcome, finding::Finding},
+};
+use cucumber::{given, then};
+
+/// The warnings of a scenario.
+#[derive(Debug, Default)]
+pub(in crate::steps) struct Recommendations {
+    /// The remaining steps are recommendations.
+    active: bool,
+    warnings: Vec<Finding>,
+}
+
+impl World {
+    /// Turns a violation into a warning, and a skipped check into a note. Other failures are returned.
+    pub(in crate::steps) fn warn(&mut self, failure: Failure) -> Step {
+        match failure.clone().at(String::new()) {
+            Outcome::Failed { message, .. } => {
+                let (case, place) = (&self.stage.case, failure.places().first().cloned());
+                let suffix = place.as_ref().map(|place| format!(", at {place}")).unwrap_or_default();
+                let text = message.strip_suffix(&suffix).unwrap_or(&message).to_owned();
+                self.recommendations.warnings.push(Finding::warning(&case.guarantee, case.scenario.name.clone(), text, place));
+            }
+            Outcome::Skipped { reason } => self.stage.note(format!("a recommendation was not checked: {reason}")),
+            _ => return Err(failure),
+        }
+        Ok(())
+    }
+
+    /// Makes a warning of the failure of a recommended step. Under a mutant it stays a failure, which kills the mutant.
+    pub(crate) fn warn_if_recommended(&mut self, failure: Failure) -> Step {
+        if self.recommendations.active && self.stage.case.mutant.is_none() { self.warn(failure) } else { Err(failure) }
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<Finding> {
+        self.recommendations.warnings.clone()
+    }
+}
+
+/// If a later step of the scenario fails, that is a warning and no violation.
+#[given("the rest is only recommended")]
+#[then("the rest is only recommended")]
+fn the_rest_is_recommended(world: &mut World) {
+    world.recommendations.active = true;
+}
+
+/// The rule with this id, such as `appendfsync-no`, must find nothing in the manifests.
+#[then(expr = "the manifests pass the check {string}")]
+async fn the_manifests_pass(world: &mut World, id: String) -> Step {
+    if !rules::ids().contains(&id.as_str()) {
+        return Err(Failure::broken(format!("there is no rule {id}; `redis-conformance explain` lists them")));
+    }
+    let findings = rules::check(&Index::of(world.stage.set()?.as_ref()), world.stage.roles()?.as_ref());
+    findings
+        .into_iter()
+        .find(|finding| finding.id == id)
+        .map_or(Ok(()), |found| Err(Failure::violated(found.text).pointing_to(found.place)))
+}
