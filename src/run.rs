@@ -11,7 +11,7 @@ use crate::{
     case::order,
     evidence::Store,
     report::Event,
-    steps::{Failure, World, within_scenario},
+    steps::{Failure, World, nearest, within_scenario},
     survival::check::STALLED,
     traffic::Progress,
     verdict::{Outcome, ScenarioResult, StepResult},
@@ -163,6 +163,9 @@ impl Runner {
         if let Some(failure) = failure {
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
+            if failure.is_blocked() {
+                result.block();
+            }
         } else if let Some(crash) = world.bypassed_crash().filter(|_| result.outcome == Outcome::Passed) {
             (result.manifests, result.cause) = (crash.places, Some(crash.cause));
         }
@@ -199,18 +202,20 @@ impl Runner {
         steps: &Collection<World>,
         world: &mut World,
     ) -> (Outcome, Vec<StepResult>, Option<Failure>) {
-        let mut begun = Vec::new();
+        let (mut functions, mut begun) = (Vec::new(), Vec::new());
         for step in &case.scenario.steps {
             let text = format!("{} {}", step.keyword.trim(), step.value);
-            let function = match steps.find(step) {
-                Ok(Some((function, _, _, context))) => Ok((*function, context)),
-                Ok(None) => Err("this step is undefined; `redis-conformance steps` lists all steps".to_owned()),
-                Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
+            let message = match steps.find(step) {
+                Ok(Some((function, _, _, context))) => {
+                    functions.push((step, text, *function, context));
+                    continue;
+                }
+                Ok(None) => format!("this step is undefined; did you mean `{}`? `redis-conformance steps` lists all steps", nearest(step)),
+                Err(ambiguous) => format!("this step is ambiguous: {ambiguous}"),
             };
-            let (function, context) = match function {
-                Ok(found) => found,
-                Err(message) => return (Outcome::Broken { step: text, message }, begun, None),
-            };
+            return (Outcome::Broken { step: text, message }, begun, None);
+        }
+        for (step, text, function, context) in functions {
             if step.keyword.trim() == "When" && !self.calm.is_zero() {
                 tokio::select! {
                     () = pause(self.calm) => {}

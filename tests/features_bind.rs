@@ -78,7 +78,7 @@ fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
 fn every_function_stands_behind_a_phrase_of_some_feature() {
     let collection = World::collection();
     let mut used = BTreeSet::new();
-    let of_users = ["tests/survival", "tests/application", "tests/servers", "tests/reference"]
+    let of_users = ["tests/survival", "tests/application", "tests/servers", "tests/reference", "tests/vocabulary"]
         .into_iter()
         .flat_map(|folder| Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("readable features"));
     for document in documents().into_iter().chain(of_users) {
@@ -90,10 +90,24 @@ fn every_function_stands_behind_a_phrase_of_some_feature() {
     }
     let unused: Vec<String> = phrases()
         .into_iter()
+        .filter(|phrase| phrase.topic != "Aliases")
         .filter(|phrase| !used.iter().any(|(path, line)| is_at(phrase, path, *line)))
         .map(|phrase| format!("{} {} at {}", phrase.keyword, phrase.expression, phrase.place))
         .collect();
     assert!(unused.is_empty(), "no feature uses {unused:#?}");
+}
+
+#[test]
+fn every_alias_names_a_step_of_the_same_keyword() {
+    let (collection, mut seen) = (World::collection(), 0);
+    for alias in phrases().into_iter().filter(|phrase| phrase.topic == "Aliases") {
+        let ty = [StepType::Given, StepType::When, StepType::Then].into_iter().find(|ty| format!("{ty:?}") == alias.keyword);
+        let meant = alias.explanation.split('`').nth(1).expect("a step in backticks");
+        let step = Step::builder().keyword(String::new()).ty(ty.expect("a keyword")).value(meant.into()).build();
+        assert!(matches!(collection.find(&step), Ok(Some((_, _, Some(location), _))) if !location.path.ends_with("aliases.rs")), "{meant}");
+        seen += 1;
+    }
+    assert!(seen > 20, "only {seen} aliases were found");
 }
 
 #[test]

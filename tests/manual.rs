@@ -13,7 +13,7 @@ use std::{
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// Pages that are made from the code, by tests of their own.
-const GENERATED: [&str; 3] = ["commands.md", "exit-codes.md", "phrases.md"];
+const GENERATED: [&str; 4] = ["commands.md", "exit-codes.md", "phrases.md", "steps.md"];
 
 /// A fenced block and where it begins.
 struct Block {

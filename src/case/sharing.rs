@@ -27,7 +27,8 @@ impl Case {
     /// What its scenario may do, as the tags say.
     #[must_use]
     pub fn manner(&self) -> Manner {
-        if self.is_tagged(DISRUPTIVE) || self.injected().any(|event| event.spec().disruptive) {
+        let hits_a_node = self.scenario.steps.iter().any(|step| step.value.starts_with("the node of "));
+        if self.is_tagged(DISRUPTIVE) || hits_a_node || self.injected().any(|event| event.spec().disruptive) {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {
             Manner::Looks

@@ -1,10 +1,10 @@
-//! Tests that keep `docs/commands.md` and `docs/phrases.md` as the program's own definitions have them.
+//! Tests that keep `docs/commands.md`, `docs/steps.md` and `docs/phrases.md` as the program's own definitions have them.
 
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
 use super::{Arguments, GLOBAL};
-use crate::steps::phrases;
+use crate::steps::{Phrase, phrases};
 use clap::{Arg, Command, CommandFactory as _};
 use std::fmt::Write as _;
 
@@ -90,22 +90,45 @@ fn every_example_can_be_typed() {
     assert!(seen > 8, "only {seen} examples were found");
 }
 
-#[test]
-fn the_page_of_phrases_is_current() {
-    let mut page = format!(
-        "<!-- Made from the functions in src/steps/; {MADE}\n\
-         # Phrases\n\n\
-         A feature describes each scenario with these phrases. `redis-conformance steps WORD` searches them.\n\n\
-         - `{{string}}` is a text in double quotes, `{{int}}` a whole number, `{{word}}` a word without quotes and `{{}}` any text.\n\
-         - After a `Given`, `When` or `Then`, further phrases with the same keyword can begin with `And`.\n\
-         - Write a text below a phrase between two lines with `\"\"\"`, and a table with `|` between its cells.\n"
-    );
-    let all = phrases();
-    for of_topic in all.chunk_by(|one, other| one.topic == other.topic) {
+/// A table of steps for each topic. A step with two keywords has one row.
+fn tables(mut phrases: Vec<Phrase>) -> String {
+    let all = phrases.clone();
+    let first = |phrase: &Phrase| all.iter().find(|other| other.expression == phrase.expression).map(|first| first.keyword);
+    phrases.retain(|phrase| first(phrase) == Some(phrase.keyword));
+    let mut page = String::new();
+    for of_topic in phrases.chunk_by(|one, other| one.topic == other.topic) {
         let _ = write!(page, "\n## {}\n\n| step | what it does |\n|---|---|\n", of_topic[0].topic);
         for phrase in of_topic {
-            let _ = writeln!(page, "| `{} {}` | {} |", phrase.keyword, phrase.expression, phrase.explanation);
+            let keywords: Vec<&str> = all.iter().filter(|other| other.expression == phrase.expression).map(|other| other.keyword).collect();
+            let _ = writeln!(page, "| `{} {}` | {} |", keywords.join("/"), phrase.expression, phrase.explanation);
         }
     }
-    support::same_as_file("docs/phrases.md", &page);
+    page
+}
+
+#[test]
+fn the_pages_of_steps_are_current() {
+    let (vocabulary, others): (Vec<_>, Vec<_>) = phrases().into_iter().partition(Phrase::is_of_vocabulary);
+    let made = format!("<!-- Made from the functions in src/steps/; {MADE}\n");
+    let steps = "# Steps
+
+These steps combine into the scenarios of [your own features](writing-features.md). They work on a single Redis, replicas, Sentinels, a Cluster and a Compose file.
+
+| parameter | write |
+|---|---|
+| `{victim}` | `Redis`, `the master`, `the old master`, `a replica` or `a Sentinel`. `Redis` is the master, or each master of independent pods. |
+| `{fault}` | `killed` (SIGKILL) and `terminated` (SIGTERM) restart the container. `deleted` and `force-deleted` replace the pod. `frozen` pauses the process. `isolated` cuts the pod off from the other Redis and Sentinel pods; `Redis is isolated` from clients too. |
+| `{data}` | `keys` or `streams` |
+| `{amount}` | `no` or `all` |
+| `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes` |
+| `{string}`, `{word}` | a text in double quotes; a word without quotes |
+
+`And` repeats the keyword before it. A text below a step stands between two lines with `\"\"\"`. [More steps](phrases.md) serve the built-in examples; `redis-conformance steps WORD` searches all.
+";
+    support::same_as_file("docs/steps.md", &format!("{made}{steps}{}", tables(vocabulary)));
+    let more = "# More steps
+
+Begin with [Steps](steps.md). The ones here serve the built-in examples or are aliases; your features may use them too. `{int}` is a whole number and `{}` any text.
+";
+    support::same_as_file("docs/phrases.md", &format!("{made}{more}{}", tables(others)));
 }

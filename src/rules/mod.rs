@@ -140,6 +140,16 @@ fn rollback(context: &Context<'_>) -> Option<&'static str> {
     })
 }
 
+/// Whether no rule found the cause.
+pub(crate) fn is_unexplained(finding: &Finding) -> bool {
+    finding.id == Rule::UNKNOWN.id
+}
+
+/// Whether the manifests alone can show this rule's cause.
+pub(crate) fn needs_no_run(id: &str) -> bool {
+    Rule::all().any(|rule| rule.id == id && rule.example.is_some())
+}
+
 /// The finding for manifests that gave no observation.
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
     let finding = Explanation { subject, place, ..Explanation::default() }.into_finding(&start::RULE, "");

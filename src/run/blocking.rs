@@ -7,7 +7,7 @@ use crate::{
 use cucumber::gherkin::StepType;
 
 /// The steps that all guarantees start from.
-const BASE: [&str; 2] = ["Redis runs from the manifests", "the manifests"];
+const BASE: [&str; 3] = ["Redis runs", "Redis runs from the manifests", "the manifests"];
 
 /// Marks the results that are blocked. Each result belongs to the case with the same index.
 pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {

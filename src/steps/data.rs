@@ -1,36 +1,34 @@
-//! Phrases about data: what clients write, and what is still there.
+//! Steps about data: what clients write, and what is left of it.
 
 use crate::{
-    evidence::Evidence,
-    manifest::json,
-    steps::{Failure, Step, World, access::admission::admit_clients, redis::told_by, stage::live::is_ending},
+    steps::{Failure, Step, World, access::admission::admit_clients, faults::RECONNECT, survival::unless_stalled, words},
+    survival::{
+        observation::Settling,
+        run::{self, Run},
+        view::ProblemKind,
+    },
     target::Target,
-    traffic::{Answer, Client, Comparison, Endpoint, Kind, Ledger, Limits, Outage, Place, Progress, Reply, Workload, Writing},
+    traffic::{Answer, Client, Comparison, Endpoint, Kind, Ledger, Outage, Reply},
     wait::{Look, Until},
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tempfile::TempPath;
-use tokio::sync::watch;
 
-/// Acknowledged writes after which writers are under way: two rounds of four writers over three databases.
-const UNDER_WAY: u64 = 24;
-/// Writes a second of clients that keep writing: so many that an outage is measured to some milliseconds, and so few that a minute of
-/// them leaves the cores to Redis.
-const PACE: f64 = 200.0;
+/// Small documents under many keys, in the databases of the MCP servers.
+const TENANTS: run::Data =
+    run::Data { kind: Kind::Strings, keys: &[(0, "mcp:postgres:tenant:"), (1, "mcp:minio:tenant:"), (2, "mcp:pdf-generator:tenant:")] };
+pub(super) const CACHE: run::Data = run::Data { kind: Kind::Strings, keys: &[(0, "aikernel_")] };
 
-/// Two servers behind one address are both met by so many connections, but for one case in half a million.
-const CONNECTIONS: usize = 20;
-
-/// What clients of this scenario have written.
+/// What steps leave for later ones.
 #[derive(Debug, Default)]
 pub(super) struct Data {
-    client: Option<Arc<Client>>,
-    writing: Option<Writing>,
-    ledger: Ledger,
-    /// What the last comparison found.
-    compared: Option<Comparison>,
+    pub(super) client: Option<Arc<Client>>,
     /// An address that an earlier step named.
     pub(super) address: Option<String>,
     /// Servers whose keys were written, with their databases.
@@ -44,102 +42,28 @@ pub(super) struct Data {
     pub(super) cache: crate::steps::servers::cache::Use,
     /// Tenants of MCP servers.
     pub(super) tenants: crate::steps::servers::tenants::Register,
+    /// When an isolated master began to refuse writes.
+    pub(super) refusing_since: Option<Instant>,
+    /// Nodes that take no pods for a time.
+    pub(super) cordoned: Vec<String>,
+    /// The claims that Redis had.
+    pub(super) claims: BTreeSet<String>,
+    /// An attempt to make a claim larger.
+    pub(super) growth: Option<crate::steps::manifests::claims::Growth>,
 }
 
 impl Data {
-    /// The client pod of this scenario, if it was made already.
-    pub(super) fn known_client(&self) -> Option<Arc<Client>> {
-        self.client.clone()
+    /// Whether this is the scenario's client pod, and it still runs.
+    pub(super) fn has_client(&self, client: &Arc<Client>) -> bool {
+        self.client.as_ref().is_some_and(|known| Arc::ptr_eq(known, client) && !known.has_ended())
     }
 
-    pub(super) fn keep_client(&mut self, client: Arc<Client>) {
-        self.client = Some(client);
-    }
-
-    /// The client that is there, or a new one: apart from the world, so that something else can go on meanwhile.
+    /// The known client, or a new one if its pod or its connection has ended.
     pub(super) async fn client_or_new(known: Option<Arc<Client>>, target: Arc<dyn Target>, namespace: &str) -> Step<Arc<Client>> {
         match known {
-            // One whose pod or way was cut off is attached anew.
             Some(client) if !client.has_ended() => Ok(client),
             _ => Ok(Arc::new(Client::attach(target, namespace).await?)),
         }
-    }
-
-    /// Ends writers that a failed step left behind; what they wrote is evidence, too.
-    pub(super) async fn stop_writing(&mut self, evidence: &Evidence) {
-        let Some(writing) = self.writing.take() else { return };
-        match writing.stop().await {
-            Ok(ledger) => {
-                self.ledger.extend(ledger);
-                evidence.file("ledger.jsonl", self.ledger.to_json_lines());
-            }
-            Err(error) => tracing::debug!(%error, "writers of a scenario that is over"),
-        }
-    }
-
-    /// How clients fare that go on writing, as long as they do.
-    pub(super) fn fares(&self) -> Option<watch::Receiver<Progress>> {
-        self.writing.as_ref().map(Writing::progress)
-    }
-
-    /// Whether clients have made more than this many acknowledged writes, or are still writing.
-    pub(super) fn has_more_than(&self, writes: usize) -> bool {
-        self.writing.is_some() || self.ledger.acknowledged() > writes
-    }
-
-    /// Adds writes that the survival engine made.
-    pub(super) fn record(&mut self, ledger: Ledger, evidence: &Evidence) {
-        self.ledger.extend(ledger);
-        evidence.file("ledger.jsonl", self.ledger.to_json_lines());
-    }
-
-    /// Somebody has looked what is still there.
-    pub(super) fn was_compared(&mut self, comparison: &Comparison) {
-        self.compared = Some(comparison.clone());
-    }
-
-    /// Everything that was written, and what was lost of it as far as somebody looked.
-    pub(super) fn written(&self) -> (&Ledger, Option<&Comparison>) {
-        (&self.ledger, self.compared.as_ref())
-    }
-}
-
-/// How long clients may take until they have found a Redis that answers: some connections that time out.
-const SETTLED: Duration = Duration::from_secs(20);
-
-impl Data {
-    /// Waits until clients that go on writing are acknowledged by another Redis than those of these run ids.
-    pub(super) async fn clients_leave(&mut self, old: &BTreeSet<String>) -> Step {
-        let Some(writing) = &self.writing else { return Ok(()) };
-        let is_of_another = |run_id: &str| !old.contains(run_id);
-        Until::within(SETTLED)
-            .every(Duration::from_millis(200))
-            .met("a write that another Redis than the old master acknowledges", || async {
-                let ledger = writing.so_far();
-                let mut acknowledged = ledger.writes.iter().rev().filter(|write| write.is_acknowledged());
-                let moved = acknowledged.any(|write| write.run_id.as_deref().is_some_and(is_of_another));
-                Ok(if moved { Look::Ready(()) } else { Look::NotYet(writing.progress().borrow().to_string()) })
-            })
-            .await
-    }
-
-    /// Ends the writers and gives everything that was written, which must be something.
-    pub(super) async fn ledger(&mut self, evidence: &Evidence) -> Step<Ledger> {
-        if let Some(writing) = self.writing.take() {
-            // A client that still waits for its connection is without Redis: stopped now it would leave an outage without an end. Where
-            // writes do not come through again, the ledger says so.
-            if !writing.settled(SETTLED).await {
-                tracing::debug!(?writing, "writes do not come through again");
-            }
-            let ledger = writing.stop().await?;
-            self.ledger.extend(ledger);
-        }
-        let ledger = self.ledger.clone();
-        evidence.file("ledger.jsonl", ledger.to_json_lines());
-        if ledger.acknowledged() == 0 {
-            return Err(Failure::broken("no write was acknowledged, so that nothing is proved"));
-        }
-        Ok(ledger)
     }
 }
 
@@ -150,17 +74,8 @@ impl World {
         if admit_clients(target.as_ref(), &namespace).await? {
             self.stage.note("clients are let in by network policies of their own, beside those of the manifests");
         }
-        let client = Data::client_or_new(self.data.known_client(), target, &namespace).await?;
-        self.data.keep_client(Arc::clone(&client));
-        Ok(client)
-    }
-
-    /// The Redis that came after a lost master, else whom clients find.
-    pub(super) async fn present_master(&mut self) -> Step<Endpoint> {
-        match self.fault.successor.clone() {
-            Some(successor) => Ok(successor),
-            None => self.stage.endpoint(0).await,
-        }
+        let client = Data::client_or_new(self.data.client.take(), target, &namespace).await?;
+        Ok(Arc::clone(self.data.client.insert(client)))
     }
 
     /// What comes of one command, which is sent again as long as it meets no server: a busy cluster may not find a name for a moment.
@@ -183,221 +98,192 @@ impl World {
         }
     }
 
-    /// Lets clients write so many writes, all of which are then in the ledger.
-    async fn write(&mut self, workload: Workload) -> Step {
-        self.master_takes_writes().await?;
-        let endpoint = self.stage.endpoint(0).await?;
-        self.written(&endpoint, workload).await.map(drop)
-    }
-
-    /// The same at this very Redis; what was written there is also given back.
-    pub(super) async fn written(&mut self, endpoint: &Endpoint, workload: Workload) -> Step<Ledger> {
-        let client = self.client().await?;
-        // Nothing is measured here, and whoever gives a busy machine too little time would blame Redis for it.
-        let workload = Workload { limits: Limits::PATIENT, ..workload };
-        let ledger = client.write(endpoint, workload).await?.finished().await?;
-        if ledger.workloads.iter().any(|planned| !planned.complete) {
-            return Err(Failure::broken("the clients ended before they had written everything"));
+    pub(super) async fn write(&mut self, data: run::Data) -> Step {
+        let run = self.recovered_run().await?;
+        if run.has_faults() {
+            let settling = run.await_masters(None).await?;
+            self.is_settled(&run, "clients cannot write", settling).await?;
         }
-        // Nothing is broken yet: a Redis that takes only some of the writes would be held to those alone.
-        let failed = |outage: &Outage| {
-            let (number, of) = (outage.refused + outage.unknown, ledger.writes.len());
-            format!("{number} of {of} writes failed before anything was broken: {}", outage.reason)
-        };
-        if let Some(by_redis) = Outage::of(ledger.writes.iter().filter(|write| !write.met_nobody())) {
-            return Err(Failure::violated(failed(&by_redis)));
+        Ok(run.write(data).await?)
+    }
+
+    pub(super) async fn keep_writing(&mut self, data: run::Data) -> Step {
+        let run = self.steady_run().await?;
+        run.keep_writing(data).await?;
+        // The run then connects to the pods, which applications do not.
+        let mut before = run.observation.borrow().before.clone();
+        before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
+        self.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
+    }
+
+    /// Stops the clients and returns their writes.
+    pub(super) async fn ledger(&mut self) -> Step<Ledger> {
+        let run = self.run().await?;
+        if run.has_own_clients() && run.write_progress().is_some() {
+            // A client that stopped while it waits for a connection would leave an outage without an end.
+            run.await_masters(Some(RECONNECT)).await?;
+            run.stop_clients().await?;
         }
-        if let Some(on_the_way) = ledger.outage() {
-            return Err(Failure::broken(failed(&on_the_way)));
-        }
-        self.data.record(ledger.clone(), self.stage.evidence());
-        self.nothing_is_held_back(endpoint).await?;
-        Ok(ledger)
+        Some(run.ledger(run.has_own_clients())).filter(|ledger| ledger.acknowledged() > 0).ok_or_else(nothing_written)
     }
 
-    /// Waits until Redis has handed every write to the system: under `everysec` it may answer up to two seconds earlier while its disk is
-    /// busy, and a kill in that time loses what nobody promised to keep.
-    async fn nothing_is_held_back(&mut self, endpoint: &Endpoint) -> Step {
-        let client = self.client().await?;
-        Until::within(Duration::from_secs(20))
-            .met::<_, Failure, _>("Redis to write what it holds back of its append-only file", || async {
-                // Without INFO (renamed, forbidden) there is nothing to ask.
-                let Some(info) = client.command(endpoint, &["INFO", "persistence"]).await?.text() else { return Ok(Look::Ready(())) };
-                let held: u64 = told_by(&info, "aof_buffer_length").and_then(|length| length.parse().ok()).unwrap_or(0);
-                Ok(if held == 0 { Look::Ready(()) } else { Look::NotYet(format!("{held} bytes are held back")) })
-            })
-            .await
-    }
-
-    /// Lets clients write until the ledger is asked for.
-    async fn keep_writing(&mut self, workload: Workload) -> Step {
-        self.master_takes_writes().await?;
-        let endpoint = self.stage.endpoint(0).await?;
-        let client = self.client().await?;
-        let writing = client.write(&endpoint, workload).await?;
-        // Every writer has been through every database by then.
-        writing.acknowledged(UNDER_WAY, Duration::from_secs(20)).await?;
-        self.data.writing = Some(writing);
-        Ok(())
-    }
-
-    /// Holds the ledger against what Redis has now.
+    /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the masters have.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
-        let ledger = self.data.ledger(self.stage.evidence()).await?;
-        let comparison = match self.trial.recovered().await? {
-            Some(run) => run.compare(&ledger).await?,
-            None => {
-                let endpoint = self.present_master().await?;
-                self.client().await?.compare(&ledger, &endpoint).await?
-            }
-        };
+        let run = self.recovered_run().await?;
+        if run.has_faults() && !run.has_lasting_fault() {
+            // A master that returns may still wipe the data.
+            run.await_recovery().await?;
+        } else {
+            run.await_masters(None).await?;
+        }
+        self.read_back(&run).await
+    }
+
+    /// Stops the clients and compares the writes with what the masters have at this moment.
+    pub(super) async fn read_back(&mut self, run: &Run) -> Step<(Ledger, Comparison)> {
+        let (mut comparison, in_flight) = run.read_back().await?;
+        let view = run.view();
+        let after = run.observation.borrow_mut().after.get_or_insert_with(|| Settling { view, ..Settling::default() }).clone();
+        if run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none()) {
+            return Err(self.unhealthy(run, &format!("no master answers ({})", after.view), after).await);
+        }
+        // The clients of an event count only for the steps about events.
+        if run.has_own_clients() {
+            comparison.add(&in_flight);
+        }
+        if comparison.acknowledged == 0 {
+            return Err(nothing_written());
+        }
+        let ledger = run.ledger(run.has_own_clients());
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         let outages = Outage::each(&ledger.writes, &self.faults_unix_ns(), Some(&comparison));
         let worst = [Outage::longest(&outages), outages.iter().max_by_key(|outage| outage.recovery_point())];
-        let told: BTreeSet<String> = worst.into_iter().flatten().map(ToString::to_string).collect();
-        told.into_iter().for_each(|outage| self.stage.note(outage));
-        self.data.was_compared(&comparison);
+        worst.into_iter().flatten().for_each(|outage| self.stage.note(outage.to_string()));
+        self.trial.compared = Some(comparison.clone());
         Ok((ledger, comparison))
     }
-}
 
-/// Tenants: small documents under many keys, in the databases of the servers.
-fn tenants() -> Workload {
-    Workload {
-        places: vec![
-            Place::new(0, "mcp:postgres:tenant:{}"),
-            Place::new(1, "mcp:minio:tenant:{}"),
-            Place::new(2, "mcp:pdf-generator:tenant:{}"),
-        ],
-        kind: Kind::Strings,
-        ..Workload::default()
+    /// Stops the clients. Fails if they could not write for longer than this after any fault.
+    pub(super) async fn outage_is_within(&mut self, limit: Duration) -> Step {
+        let (ledger, run) = (self.ledger().await?, self.run().await?);
+        let (faults, first) = (self.faults_unix_ns(), ledger.writes.first().map(|write| write.sent_unix_ns));
+        let wrote_during = |fault: &u64| first < Some(*fault) && ledger.writes.iter().any(|write| write.answered_unix_ns > *fault);
+        if !run.has_own_clients() || !faults.last().is_some_and(wrote_during) {
+            return Err(Failure::broken("this step needs a fault after: Given clients keep writing keys"));
+        }
+        let outages = Outage::each(&ledger.writes, &faults, None);
+        if let Some(endless) = outages.last().filter(|outage| outage.recovery_time().is_none()) {
+            return Err(unless_stalled(&run, Failure::violated(format!("writes never came through again: {endless}"))));
+        }
+        let longest = outages.iter().filter_map(Outage::recovery_time).max().unwrap_or_default();
+        let seen = format!("clients could not write for {:.1} s", longest.as_secs_f64());
+        if longest > limit {
+            return Err(unless_stalled(&run, Failure::violated(format!("{seen}, and the limit is {:.1} s", limit.as_secs_f64()))));
+        }
+        self.stage.note(seen);
+        Ok(())
     }
 }
 
-/// What a cache holds: values under keys of their own.
-fn cache() -> Workload {
-    Workload { places: vec![Place::new(0, "aikernel_{}")], kind: Kind::Strings, ..Workload::default() }
+fn nothing_written() -> Failure {
+    Failure::broken("no write was acknowledged, so nothing is proven; add: Given clients have written keys")
 }
 
-/// Streams with a group and entries that were delivered and never acknowledged.
-fn streams() -> Workload {
-    Workload { places: vec![Place::new(0, "stream:{}")], kind: Kind::Streams, ..Workload::default() }
+/// Makes 300 writes to each master and records them. Streams get a consumer group and pending entries.
+#[given(expr = "clients have written {data}")]
+async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
+    if world.trial.impossible.is_some() { Ok(()) } else { world.write(data.0).await }
 }
 
-/// Writes 300 keys as MCP servers do and records them, so that a later phrase can check what is left.
+/// Makes 200 writes per second until a step reads them back. The clients connect by the Service, the Sentinels or the cluster.
+#[given(expr = "clients keep writing {data}")]
+async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
+    world.keep_writing(data.0).await
+}
+
+/// Writes 300 keys as MCP servers do and records them, so that a later step can check what is left.
 #[given("clients have written tenants to databases 0, 1 and 2")]
 async fn clients_have_written_tenants(world: &mut World) -> Step {
-    world.write(tenants().count(300)).await
+    world.write(TENANTS).await
 }
 
-/// Writes 300 keys to database 0 and records them, so that a later phrase can check what is left.
-#[given("clients have written to the cache")]
-async fn clients_have_written_to_the_cache(world: &mut World) -> Step {
-    world.write(cache().count(300)).await
-}
-
-/// Writes 300 entries to streams with consumer groups and records them. Some entries are delivered but not acknowledged.
-#[given("clients have written streams with groups and pending entries")]
-async fn clients_have_written_streams(world: &mut World) -> Step {
-    world.write(streams().count(300)).await
-}
-
-/// Writes 200 keys per second as MCP servers do, in the background, so that later phrases can measure an outage.
+/// Writes 200 keys per second as MCP servers do, in the background, so that later steps can measure an outage.
 #[given("tenants keep registering")]
 async fn tenants_keep_registering(world: &mut World) -> Step {
-    world.keep_writing(tenants().per_second(PACE)).await
+    world.keep_writing(TENANTS).await
 }
 
-/// Writes 200 keys per second to database 0 in the background, so that later phrases can measure an outage.
-#[given("clients keep writing to the cache")]
-async fn clients_keep_writing_to_the_cache(world: &mut World) -> Step {
-    world.keep_writing(cache().per_second(PACE)).await
-}
-
-/// Writes 200 stream entries per second in the background, so that later phrases can measure an outage.
-#[given("clients keep writing streams")]
-async fn clients_keep_writing_streams(world: &mut World) -> Step {
-    world.keep_writing(streams().per_second(PACE)).await
-}
-
-/// Reads back every write that Redis acknowledged. Fails if one is missing or has changed.
-#[then("every acknowledged write is still there")]
-async fn every_write_is_still_there(world: &mut World) -> Step {
+/// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as lost. `all` documents a known loss.
+#[then(expr = "{amount} acknowledged writes are lost")]
+pub(super) async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
     let (_, comparison) = world.comparison().await?;
-    if comparison.is_whole() {
-        world.stage.note(format!("{comparison}"));
+    if if all.0 { comparison.is_lost() } else { comparison.is_whole() } {
+        world.stage.note(comparison.to_string());
+        Ok(())
+    } else if all.0 {
+        let seen = format!("{} acknowledged writes are still there: {comparison}", comparison.acknowledged - comparison.lost);
+        Err(Failure::violated(seen).pointing_to(world.stage.place_of_data()))
+    } else {
+        let run = world.run().await?;
+        Err(world.lost(&run, comparison.to_string()).await)
+    }
+}
+
+/// Like the step above, but each fault may lose what clients wrote within this time. Replication and `appendfsync everysec` need that.
+#[then(expr = "at most {duration} of acknowledged writes are lost")]
+async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
+    let ((_, comparison), run) = (world.comparison().await?, world.run().await?);
+    let (earlier, lost_ms) = run.observation.borrow().loss();
+    if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
+        world.stage.note(comparison.to_string());
         return Ok(());
     }
-    Err(Failure::violated(comparison.to_string()).pointing_to(world.stage.place_of_data()))
+    let what = if earlier > 0 { "writes from before the fault".to_owned() } else { format!("{lost_ms} ms of writes") };
+    Err(world.lost(&run, format!("{what} are lost: {comparison}")).await)
 }
 
-/// Reads back every write that Redis acknowledged. Fails if any is left. Use it to document a known loss.
-#[then("every acknowledged write is lost")]
-async fn every_write_is_lost(world: &mut World) -> Step {
-    let (_, comparison) = world.comparison().await?;
-    if comparison.is_lost() {
-        world.stage.note(format!("{comparison}"));
-        return Ok(());
+/// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
+#[then(expr = "the outage lasts at most {duration}")]
+async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
+    let run = world.run().await?;
+    if run.write_progress().is_some() {
+        let settling = run.await_masters(Some(limit.0.max(RECONNECT))).await?;
+        world.is_settled(&run, "the outage has not ended", settling).await?;
     }
-    let left = comparison.acknowledged - comparison.lost;
-    let failure = Failure::violated(format!("{left} acknowledged writes are still there: {comparison}"));
-    Err(failure.pointing_to(world.stage.place_of_data()))
+    world.outage_is_within(limit.0).await
 }
 
 /// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]
 async fn clients_were_without_redis(world: &mut World) -> Step {
-    let ledger = world.data.ledger(world.stage.evidence()).await?;
+    let ledger = world.ledger().await?;
     match ledger.outage() {
-        Some(outage) if outage.recovered => {
-            world.stage.note(outage.to_string());
-            Ok(())
-        }
-        Some(outage) => Err(Failure::violated(format!("writes never came through again: {outage}"))),
-        // Redis starts within the time between two writes, where nothing holds it up.
-        None if ledger.servers() > 1 => {
-            world.stage.note("no write fell into the time without Redis: the next one was answered by the new pod");
-            Ok(())
-        }
-        None => Err(Failure::violated("no client missed Redis at all while its pod was away")),
+        Some(outage) if outage.recovered => world.stage.note(outage.to_string()),
+        Some(outage) => return Err(Failure::violated(format!("writes never came through again: {outage}"))),
+        // Redis may start within the time between two writes.
+        None if ledger.servers() > 1 => world.stage.note("no write fell into the time without Redis: the new pod answered the next one"),
+        None => return Err(Failure::violated("no client missed Redis at all while its pod was away")),
     }
+    Ok(())
 }
 
 /// Fails if clients reached more than one Redis at the same time, for example two pods behind one Service.
 #[then("one single Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> Step {
-    let ledger = world.data.ledger(world.stage.evidence()).await?;
+    let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);
     if ledger.servers() == 0 {
         return Err(Failure::broken("no Redis reports its run id, so a restart cannot be detected"));
     }
-    let together = ledger.servers_at_once();
-    if together.len() > 1 {
-        return Err(Failure::violated(format!("{} Redis answered in turns, run ids {}", together.len(), together.join(", "))));
+    match ledger.servers_at_once().len().max(view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count()) {
+        0 | 1 => Ok(()),
+        several => Err(Failure::violated(format!("{several} Redis answered at the same time: {view}"))),
     }
-    // A few long-lived connections may all have met the same of two by chance: so many new ones do not.
-    let (endpoint, client) = (world.stage.endpoint(0).await?, world.client().await?);
-    let mut ids = BTreeSet::new();
-    for _ in 0..CONNECTIONS {
-        ids.extend(client.command(&endpoint, &["PING"]).await?.run_id);
-    }
-    if ids.len() > 1 {
-        let ids: Vec<String> = ids.into_iter().collect();
-        return Err(Failure::violated(format!("{} Redis answer behind one address, run ids {}", ids.len(), ids.join(", "))));
-    }
-    // The Service may lead to a new one a moment later only.
-    let mut pods = world.stage.redis_pods().await?;
-    pods.retain(|pod| !is_ending(pod));
-    if pods.len() > 1 {
-        let names: Vec<&str> = pods.iter().map(|pod| json::text(pod, "/metadata/name")).collect();
-        return Err(Failure::violated(format!("{} Redis are there for one address, in pods {}", names.len(), names.join(", "))));
-    }
-    Ok(())
 }
 
 /// Writes this many small keys to database 0, for example enough to trigger a save rule.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     let tally = client.load(&endpoint, crate::traffic::Load::set("bulk:{}", 0..count, 64)).await?;
     if tally.acknowledged < count {

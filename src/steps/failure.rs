@@ -3,7 +3,7 @@
 use crate::{
     manifest::{ManifestError, Place},
     target::{Capability, TargetError, Unsupported},
-    verdict::{Cause, Outcome},
+    verdict::{Cause, Outcome, finding::Finding},
     wait::TimedOut,
 };
 use std::{cell::RefCell, fmt, future::Future};
@@ -17,6 +17,9 @@ pub struct Failure {
     why: Why,
     places: Vec<Place>,
     cause: Option<Box<Cause>>,
+    findings: Box<[Finding]>,
+    /// The fault is not one that the guarantee is about.
+    is_blocked: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -63,7 +66,7 @@ impl Failure {
     /// is known and has a place of its own.
     #[must_use]
     pub fn pointing_to(mut self, place: Option<Place>) -> Self {
-        if self.cause.is_some() {
+        if self.cause.is_some() || !self.findings.is_empty() {
             return self;
         }
         let Some(place) = place.filter(|place| !place.file.as_os_str().is_empty()) else { return self };
@@ -80,7 +83,32 @@ impl Failure {
     }
 
     fn of(why: Why) -> Self {
-        Self { why, places: Vec::new(), cause: None }
+        Self { why, places: Vec::new(), cause: None, findings: Box::default(), is_blocked: false }
+    }
+
+    /// The same violation with the causes that the rules found. Their lines replace any other.
+    pub(super) fn with_findings(mut self, findings: Vec<Finding>) -> Self {
+        if !self.is_violation() {
+            return self;
+        }
+        let places: Vec<Place> = findings.iter().filter_map(|finding| finding.place.clone()).collect();
+        if !places.is_empty() {
+            self.places.clear();
+        }
+        Self { findings: findings.into(), ..self }.standing_at(places)
+    }
+
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// The same failure of a scenario that never got to its guarantee.
+    pub(super) fn blocked(self) -> Self {
+        Self { is_blocked: true, ..self }
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.is_blocked
     }
 
     /// The manifests do not contain what the promise is about: `no container runs Sentinel`. A field that is missing in a workload that is
@@ -132,7 +160,7 @@ impl Failure {
 
     fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
         match (&self.why, doubt) {
-            (Why::Violated(seen), Some(doubt)) => Self { why: instead(format!("{doubt}; {seen}")), places: self.places, cause: None },
+            (Why::Violated(seen), Some(doubt)) => Self { places: self.places, ..Self::of(instead(format!("{doubt}; {seen}"))) },
             _ => self,
         }
     }

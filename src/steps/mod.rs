@@ -1,7 +1,9 @@
 //! The phrases that features may use, by what they speak of; a step knows no target, only verbs and capabilities.
 
 mod access;
+mod aliases;
 mod application;
+mod checks;
 mod data;
 mod failure;
 mod faults;
@@ -14,8 +16,10 @@ mod runbook;
 mod servers;
 mod stage;
 mod survival;
+mod words;
 mod world;
 
 pub use failure::{Failure, Step, within_scenario};
+pub(crate) use phrase::nearest;
 pub use phrase::{Phrase, phrases};
 pub use world::World;

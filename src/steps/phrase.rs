@@ -1,10 +1,11 @@
 //! Every phrase that a feature may use, as a person would write it, with what it does.
 
+mod hint;
 mod topics;
 
 use crate::{
     manifest::Place,
-    steps::{Failure, Step, World},
+    steps::{Failure, Step, World, words::PARAMETERS},
 };
 use cucumber::{
     codegen::{
@@ -13,6 +14,7 @@ use cucumber::{
     },
     gherkin,
 };
+pub(crate) use hint::nearest;
 use std::{path::PathBuf, sync::Arc};
 use topics::TOPICS;
 
@@ -32,6 +34,14 @@ pub struct Phrase {
     pub topic: &'static str,
     /// The function behind it.
     pub place: Place,
+}
+
+#[cfg(test)]
+impl Phrase {
+    /// Whether it is one of the steps that the manual teaches.
+    pub(crate) fn is_of_vocabulary(&self) -> bool {
+        TOPICS[..topics::VOCABULARY].iter().any(|(title, _)| *title == self.topic)
+    }
 }
 
 /// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
@@ -71,6 +81,9 @@ fn readable(pattern: &str) -> String {
     }
     for (pattern, name) in [(r"((?:-?\d+)|(?:\d+))", "{int}"), (r"([^\s]+)", "{word}"), ("(.*)", "{}")] {
         text = text.replace(pattern, name);
+    }
+    for (name, pattern) in PARAMETERS {
+        text = text.replace(&format!("({pattern})"), &format!("{{{name}}}"));
     }
     text.replace(r"\-", "-")
 }

@@ -1,18 +1,14 @@
 //! Phrases about Redis itself: that it runs, what it answers, under which user.
 
-pub(super) mod members;
 pub(super) mod memory;
 pub(super) mod sentinels;
 pub(super) mod settings;
 
 use crate::{
     manifest::{json, json::holds, roles::Data},
-    steps::{
-        Failure, Step, World,
-        stage::{Stage, live::last_event_of},
-    },
+    steps::{Failure, Step, World, stage::live::last_event_of},
     target::{ContainerRef, hopeless},
-    traffic::{Answer, Endpoint, Limits},
+    traffic::{Answer, Endpoint},
     verdict::REFUTED,
     wait::{Look, Until},
 };
@@ -20,58 +16,22 @@ use cucumber::{given, then, when};
 use serde_json::Value;
 use std::time::Duration;
 
-/// How long one look at whether Redis can be reached waits; several fit into every limit.
-const REACHED: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
-
-/// What is wrong with a Redis that denies clients of other pods.
-pub(super) const IS_PROTECTED: &str = "serves no other pod: it is in protected mode and has no password; set one, or `protected-mode no`";
-
-impl Stage {
-    /// `redis-cli` in Redis' own container, with its port and its password if it has one: what it says, or with what it fails.
-    pub(super) async fn redis_cli(&mut self, container: &ContainerRef, words: &[&str]) -> Step<Result<String, String>> {
-        let (password, role) = (self.password()?, self.redis()?.role);
-        let (port, tls) = role.server.entrance();
-        let port = port.to_string();
-        let mut command = vec!["redis-cli", "-p", &port, "--no-auth-warning"];
-        if tls.is_some() {
-            command.push("--tls");
-            command.extend(role.server.config.value("tls-ca-cert-file").into_iter().flat_map(|path| ["--cacert", path]));
-        }
-        if let Some(password) = &password {
-            command.extend(["-a", password.expose()]);
-        }
-        command.extend(words);
-        let output = self.target().await?.exec(container, &command, b"").await?;
-        let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        Ok(if output.code == 0 {
-            Ok(said(&output.stdout))
-        } else {
-            Err(format!("{} {}", said(&output.stdout), said(&output.stderr)).trim().to_owned())
-        })
-    }
-}
-
 impl World {
-    /// Waits until Redis answers PING through its Service: ready is not yet reachable on every cluster.
-    pub(super) async fn redis_answers(&mut self, limit: Duration) -> Step {
-        let endpoint = self.stage.endpoint(0).await?;
-        let client = self.client().await?;
-        // A Service follows its pods within milliseconds here; a refused connection costs nobody anything.
-        let answer = Until::within(limit).every(Duration::from_millis(5)).met::<_, Failure, _>(format!("PONG from {endpoint}"), || async {
-            // Short, since a packet to a pod that has gone is never answered, and the next try may reach the new one.
-            Ok(match client.command_within(&endpoint, &["PING"], REACHED).await? {
-                answer if answer.is_pong() => Look::Ready(Ok(())),
-                // Whoever says so is there, wherever the address came from.
-                other if other.is_denied() => Look::Ready(Err(Failure::violated(format!("{endpoint} {IS_PROTECTED}")))),
-                other if other.is_distrusted() => return Err(Failure::violated(format!("clients do not trust {endpoint}: {other}"))),
-                other => Look::NotYet(other.to_string()),
-            })
-        });
-        // Without a readiness probe a pod is ready although its Redis, or the Sentinel that clients ask for it, does not start.
-        let answered = self.stage.while_they_start(answer).await;
-        // Before anything is broken a Redis at an address that was guessed may be well.
-        let guessed = if self.fault.began.is_none() { self.stage.redis()?.unknown_address() } else { None };
-        answered.map_err(|silent| silent.unless(guessed))?
+    /// `redis-cli` in Redis' own container, with the login of the run: its output, or its error.
+    pub(super) async fn redis_cli(&mut self, container: &ContainerRef, words: &[&str]) -> Step<Result<String, String>> {
+        let (login, config) = (self.endpoint(0).await?, self.stage.redis()?.role.server.config);
+        let port = login.port.to_string();
+        let mut command = vec!["redis-cli", "-p", &port, "--no-auth-warning"];
+        if login.tls.is_some() {
+            command.push("--tls");
+            command.extend(config.value("tls-ca-cert-file").into_iter().flat_map(|path| ["--cacert", path]));
+        }
+        command.extend(login.username.iter().flat_map(|user| ["--user", user]));
+        command.extend(login.password.iter().flat_map(|password| ["-a", password.expose()]));
+        command.extend(words);
+        let output = self.stage.target().await?.exec(container, &command, b"").await?;
+        let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).trim().to_owned());
+        Ok(if output.code == 0 { Ok(stdout) } else { Err(format!("{stdout} {stderr}").trim().to_owned()) })
     }
 
     /// One setting of the running Redis.
@@ -81,7 +41,7 @@ impl World {
 
     /// One setting of the running Redis; `None` where its version has none of that name.
     async fn setting_if_known(&mut self, name: &str) -> Step<Option<String>> {
-        let endpoint = self.stage.endpoint(0).await?;
+        let endpoint = self.endpoint(0).await?;
         let reply = self.reply(&endpoint, &["CONFIG", "GET", name]).await;
         let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("the value of {name} is unknown"))))?.answer {
             Answer::Value(value) => value.to_json(),
@@ -99,10 +59,22 @@ impl World {
     }
 }
 
-/// Applies the manifests and waits until Redis is ready. Most scenarios begin with this phrase.
-#[given("Redis runs from the manifests")]
-async fn redis_runs_from_the_manifests(world: &mut World) -> Step {
+/// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
+#[given("Redis runs")]
+pub(super) async fn redis_runs(world: &mut World) -> Step {
     let set = world.stage.take_set(".").await?;
+    world.stage.apply(&set.objects).await?;
+    world.redis_becomes_ready(None).await
+}
+
+/// The same for manifests with several Redis. Later steps speak of this workload or Compose service.
+#[given(expr = "Redis {string} runs")]
+async fn this_redis_runs(world: &mut World, name: String) -> Step {
+    let (set, roles) = (world.stage.take_set(".").await?, world.stage.roles()?);
+    let mut workloads: Vec<_> = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
+    workloads.dedup_by_key(|workload| workload.key());
+    let chosen = crate::steps::application::names::only("Redis", &name, &workloads)?.key();
+    world.stage.case.redis = roles.redis.iter().position(|redis| redis.server.id.workload == chosen);
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
 }
@@ -114,25 +86,17 @@ async fn the_manifests_are_applied(world: &mut World) -> Step {
     world.stage.apply(&set.objects).await
 }
 
-/// Waits until every Redis pod is ready and Redis answers clients.
-#[then(expr = "Redis is ready within {int} seconds")]
-async fn redis_is_ready_within(world: &mut World, seconds: u64) -> Step {
-    world.redis_becomes_ready(Some(Duration::from_secs(seconds))).await
-}
-
 /// The manifests must have a Service for Redis, and a client must get an answer through it within 10 seconds.
 #[then("clients reach Redis through a Service")]
 async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
-    let redis = world.stage.redis()?;
-    let Some((host, port)) = redis.service_address() else {
-        return Err(Failure::violated(format!(
-            "no Service leads to port {} of {}: its selector or its target port leads elsewhere",
-            redis.role.server.entrance().0,
-            redis.workload
-        )));
+    let run = world.run().await?;
+    let Some(service) = run.service().await? else {
+        let (port, workload) = (run.deployment.endpoint(&run.master())?.port, &run.plan.redis.server.id.workload);
+        let seen = format!("no Service leads to port {port} of {workload}: its selector or its target port leads elsewhere");
+        return Err(Failure::violated(seen));
     };
-    world.redis_answers(Duration::from_secs(10)).await?;
-    world.stage.note(format!("clients reach Redis at {host}:{port}"));
+    world.service_answers(&run, Duration::from_secs(10)).await?;
+    world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
     Ok(())
 }
 
@@ -287,7 +251,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
     }
-    if world.fault.outlived_its_grace {
+    if world.run().await?.update_fault(|fault| fault.outlived_grace) {
         world.stage.note("SIGTERM never reached it and it was killed, so that it saved nothing at its end");
         return Ok(());
     }
@@ -391,16 +355,10 @@ fn field<'text>(status: &'text str, name: &str) -> &'text str {
     status.lines().find_map(|line| line.strip_prefix(name)).map_or("", str::trim)
 }
 
-/// An address for a step that names host and port itself.
-async fn address(world: &mut World, host: &str, port: u16) -> Step<Endpoint> {
-    let tls = world.stage.trusted(world.stage.redis()?.role.server.entrance().1).await?;
-    Ok(Endpoint { host: host.to_owned(), port, password: world.stage.password()?, tls, ..Endpoint::default() })
-}
-
 /// Connects from another pod to this host name and port, such as a Service with or without its namespace.
 #[then(expr = "PING from a client pod to {string} port {int} is answered with PONG")]
 async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
-    let endpoint = address(world, &host, port).await?;
+    let endpoint = world.endpoint(0).await?.at(host, port);
     ping(world, &endpoint).await
 }
 

@@ -10,7 +10,10 @@ use crate::{
         Failure, Step, World,
         redis::told_by,
         stage::{Stage, obstacles::nothing_stands_for},
+        survival::unless_stalled,
+        world::runtime::Instance,
     },
+    survival::run::Run,
     target::{Applied, ContainerRef, Target, WithoutProgram},
     trust,
     wait::{Look, Until},
@@ -67,8 +70,12 @@ async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> 
 #[when("the document's commands are carried out")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let (block, line) = (world.quoted_block(step)?, step.position.line);
-    let password = world.stage.password()?;
-    let password = password.as_ref().map_or("", |password| password.expose());
+    let password = match &world.trial.run {
+        Some(run) => run.deployment.endpoint(&run.master())?.password.map(|password| password.expose().to_owned()),
+        None => world.stage.redis()?.role.password.and_then(|password| password.value),
+    };
+    let password = password.as_deref().unwrap_or_default();
+    world.stage.evidence().secret(password);
     let folder = world.stage.evidence().folder().to_owned();
     world.carry_out(&format!("the document's command of line {line}"), &block, &folder, &[("REDIS_PASSWORD", password)]).await
 }
@@ -98,12 +105,11 @@ impl World {
     /// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
     /// they do, and refuses `BGSAVE` meanwhile.
     async fn first_sync_is_over(&mut self) -> Step {
-        if self.fault.began.is_some() {
+        let run = self.steady_run().await?;
+        if run.has_faults() || run.view().replicas().next().is_none() {
             return Ok(());
         }
-        self.have_met().await?;
-        let (members, client) = (self.group().await?.look().await?, self.client().await?);
-        let Some(master) = members.masters().next() else { return Ok(()) };
+        let (master, client) = (Instance::of(&run, &run.master())?, &run.deployment.client);
         Until::within(self.stage.patience())
             .met(format!("{} to finish the snapshot for its replicas", master.name), || async {
                 let reply = client.command(&master.endpoint, &["INFO", "persistence"]).await?;
@@ -115,12 +121,15 @@ impl World {
 
     /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
     pub(super) async fn carry_out(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
-        if self.stage.applied().is_ok() {
-            if self.stage.sentinels()?.is_some() {
-                self.first_sync_is_over().await?;
-                self.the_master_is_about_to_go().await?;
-                self.stage.spoken_of = None;
-            }
+        if self.trial.run.is_some() {
+            self.first_sync_is_over().await?;
+            let begin = async |run: &Run| {
+                run.begin_fault(&[run.master()], "");
+                run.update_fault(|fault| what.clone_into(&mut fault.what));
+                Ok(())
+            };
+            self.inject_with(None, begin).await?;
+        } else if self.stage.applied().is_ok() {
             self.a_fault_begins(what);
         }
         let target = self.stage.target_of_runbooks().await?;
@@ -150,7 +159,9 @@ impl World {
         }
         let line = output.failed_line.map_or_else(|| block.place.to_string(), |line| format!("{}:{line}", block.place.file.display()));
         let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim()));
-        Err(self.unless_a_sentinel_stood_still(failed).await)
+        let Some(run) = self.trial.run.clone() else { return Err(failed) };
+        run.poll().await?;
+        Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
     }
 }
 
@@ -202,7 +213,7 @@ fn runbook_root(runbook: &Path) -> PathBuf {
 /// Waits up to 20 seconds until Redis has saved all its data in a snapshot.
 #[when("the snapshot is there")]
 async fn the_snapshot_is_there(world: &mut World) -> Step {
-    let (endpoint, client) = (world.stage.endpoint(0).await?, world.client().await?);
+    let (endpoint, client) = (world.endpoint(0).await?, world.client().await?);
     Until::within(Duration::from_secs(20))
         .met::<_, Failure, _>("a snapshot of all that was written", || async {
             let reply = client.command(&endpoint, &["INFO", "persistence"]).await?;
@@ -218,7 +229,7 @@ async fn the_snapshot_is_there(world: &mut World) -> Step {
 /// Deletes all keys in all databases, so that a later step can restore them.
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let answer = world.command(&endpoint, &["FLUSHALL"]).await;
     let answer = answer.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
     if answer == "OK" {
@@ -234,12 +245,12 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     let directory = world.setting("dir").await?;
     let file = world.setting("dbfilename").await?;
     // The document's own command: where it fails the document's backup does, a folder that may not be written to among the causes.
-    world.stage.redis_cli(&container, &["--rdb", "/tmp/dump.rdb"]).await?.map_err(|said| {
+    world.redis_cli(&container, &["--rdb", "/tmp/dump.rdb"]).await?.map_err(|said| {
         let root = world.stage.place_of_field("/securityContext/readOnlyRootFilesystem").filter(|_| said.contains("Read-only"));
         Failure::violated(format!("the document's backup fails: {said}")).pointing_to(root)
     })?;
     // An empty dump would be ignored by everybody.
-    let written = world.data.ledger(world.stage.evidence()).await?.acknowledged();
+    let written = world.ledger().await?.acknowledged();
     let checked = world.stage.ask(&container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;
     let saved = checked.lines().find_map(|line| line.split_once("] ")?.1.strip_suffix(" keys read")?.trim().parse::<usize>().ok());
     if saved.is_none_or(|saved| saved < written) {

@@ -161,7 +161,7 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
         return Err(Failure::broken("no server's keys were written by an earlier step"));
     }
     for (server, database) in &servers {
-        let endpoint = world.stage.endpoint(*database).await?;
+        let endpoint = world.endpoint(*database).await?;
         let keys = world.command(&endpoint, &["KEYS", "*"]).await?;
         let keys: Vec<&str> = keys.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         let own = keys.iter().filter(|key| key.starts_with(&format!("{server}:"))).count();

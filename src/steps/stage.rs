@@ -1,12 +1,10 @@
 //! The stage of a scenario: which manifests, on which target, and what applying them came to.
 
-pub(super) mod address;
 pub(super) mod invented;
 pub(super) mod last_words;
 pub(super) mod live;
 pub(super) mod obstacles;
 pub(super) mod servers;
-pub(super) mod stall;
 pub(super) mod variants;
 pub(super) mod workload;
 
@@ -32,10 +30,6 @@ pub(in crate::steps) struct Stage {
     pub(in crate::steps) case: Case,
     evidence: Evidence,
     findings: Findings,
-    /// The pod that phrases about Redis speak of, where a set has several: a phrase about the master chose it.
-    pub(in crate::steps) spoken_of: Option<String>,
-    /// The password that the Sentinels accept.
-    pub(in crate::steps) sentinel_password: Option<crate::traffic::Secret>,
     pub(in crate::steps) derived: variants::confirm::Derived,
     places: Arc<Places>,
     target: Option<Arc<dyn Target>>,
@@ -78,8 +72,6 @@ impl Stage {
             case,
             evidence,
             findings: Findings::default(),
-            spoken_of: None,
-            sentinel_password: None,
             derived: variants::confirm::Derived::default(),
             places,
             target: None,
@@ -167,11 +159,6 @@ impl Stage {
     pub(in crate::steps) fn roles(&self) -> Step<Arc<Roles>> {
         let set = self.set()?;
         Ok(Arc::clone(self.roles.get_or_init(|| Arc::new(Roles::of(&set)))))
-    }
-
-    /// Knows better than the manifests from now on.
-    pub(in crate::steps) fn keep_roles(&mut self, roles: Arc<Roles>) {
-        self.roles = OnceCell::from(roles);
     }
 
     /// Where it runs, made at the first call.

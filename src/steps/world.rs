@@ -1,9 +1,7 @@
 //! What the steps of one scenario share: a stage, data, faults and a trial, each with its own methods; here are only those that need several of them.
 
-pub(super) mod asking;
 pub(super) mod history;
-mod ready;
-mod sentinel_login;
+pub(super) mod runtime;
 
 use crate::{
     case::{Case, Crash, Places},
@@ -12,7 +10,7 @@ use crate::{
         application::Applications,
         data::Data,
         failure::{Failure, Step},
-        faults::FaultLog,
+        faults::Timeline,
         recommendations::Recommendations,
         stage::Stage,
         survival::Trial,
@@ -30,7 +28,7 @@ use tokio::sync::watch;
 pub struct World {
     pub(super) stage: Stage,
     pub(super) data: Data,
-    pub(super) fault: FaultLog,
+    pub(super) fault: Timeline,
     /// What any manifests' Redis keeps.
     pub(super) trial: Trial,
     pub(super) applications: Applications,
@@ -44,7 +42,7 @@ impl World {
         Self {
             stage: Stage::new(case, places, evidence),
             data: Data::default(),
-            fault: FaultLog::default(),
+            fault: Timeline::default(),
             trial: Trial::default(),
             applications: Applications::default(),
             recommendations: Recommendations::default(),
@@ -101,14 +99,12 @@ impl World {
     /// How clients fare that go on writing; nothing where none do.
     #[must_use]
     pub fn clients(&self) -> Option<watch::Receiver<Progress>> {
-        self.data.fares()
+        self.trial.run.as_ref().filter(|run| run.has_own_clients())?.write_progress()
     }
 
     /// Ends what the scenario itself does, and gathers what the target knows.
     pub async fn gather(&mut self) {
-        self.trial.stop().await;
-        self.data.stop_writing(self.stage.evidence()).await;
-        self.fault.stop_observing(self.stage.evidence()).await;
+        self.trial.stop(self.stage.evidence()).await;
         self.stage.gather().await;
     }
 

@@ -1,7 +1,10 @@
 //! Decides from successive views how long a deployment may still take to become healthy, and names what is awaited.
 
 use super::view::{Member, Problem, ProblemKind, State, Topology, View};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A Sentinel asks the master for its replicas every 10 s and announces itself every 2 s.
 const DISCOVERY_MS: u64 = 12_000;
@@ -83,6 +86,8 @@ pub(super) struct Progress {
     changes: usize,
     /// When a process or a role last changed.
     pub(super) changed_ms: u64,
+    /// The end of the wait, if a scenario sets it.
+    pub(super) limit_ms: Option<u64>,
 }
 
 impl Progress {
@@ -97,6 +102,12 @@ impl Progress {
         let mut progress = Self { advanced_ms: now_ms, changed_ms: now_ms, crashes: 1, ..Self::default() };
         progress.count_restarts(before);
         progress
+    }
+
+    /// Lets the wait last exactly this long, unless a container cannot start.
+    pub(super) fn within(self, limit: Option<Duration>) -> Self {
+        let end = |limit: Duration| self.advanced_ms.saturating_add(limit.as_millis().try_into().unwrap_or(u64::MAX));
+        Self { limit_ms: limit.map(end), ..self }
     }
 
     fn count_restarts(&mut self, view: &View) {
@@ -155,7 +166,14 @@ impl Progress {
                 _ => self.advanced_ms.max(self.changed_ms) + timeouts.repair(problem, view),
             }
         };
-        let (problem, until) = problems.iter().map(|problem| (problem, deadline(problem))).find(|(_, until)| view.at_ms < *until)?;
+        let limit = |problem: &Problem| match (self.limit_ms, deadline(problem)) {
+            (Some(limit_ms), 1..) => limit_ms,
+            (_, until) => until,
+        };
+        if self.limit_ms.is_some() && problems.iter().any(|problem| problem.kind < ProblemKind::Unschedulable && deadline(problem) == 0) {
+            return None;
+        }
+        let (problem, until) = problems.iter().map(|problem| (problem, limit(problem))).find(|(_, until)| view.at_ms < *until)?;
         let Problem { pod, workload, .. } = problem;
         let what = match problem.kind {
             ProblemKind::Crash => format!("the kubelet to restart {pod}"),
@@ -199,6 +217,16 @@ mod tests {
         assert!(waits(&mut progress, 1000, vec![member("a", State::default(), 0), crashing(2)]));
         assert!(waits(&mut progress, 20_000, vec![master.clone(), crashing(2)]));
         assert!(!waits(&mut progress, 30_000, vec![master, crashing(3)]));
+    }
+
+    #[test]
+    fn a_limit_replaces_the_deadline_unless_a_container_cannot_start() {
+        let limited = |seconds| Progress::default().within(Some(Duration::from_secs(seconds)));
+        let pending = || member("a", State::Unschedulable(String::new()), 0);
+        assert!(!waits(&mut limited(5), 6000, vec![pending()]));
+        let mut progress = limited(600);
+        assert!(waits(&mut progress, 0, vec![pending()]) && waits(&mut progress, 500_000, vec![pending()]));
+        assert!(!waits(&mut progress, 500_000, vec![pending(), member("b", State::Broken(String::new()), 0)]));
     }
 
     proptest! {

@@ -4,7 +4,7 @@ use super::{
     Error, Result,
     login::{Access, Login},
     replies,
-    view::{Member, Sentinel, State, View},
+    view::{Member, Problem, Sentinel, State, View},
 };
 use crate::{
     manifest::{ObjectKey, roles},
@@ -46,6 +46,13 @@ impl Server {
     }
 }
 
+impl Problem {
+    /// Whether it is about a pod of this server.
+    pub(super) fn is_in(&self, server: &Server) -> bool {
+        self.workload == server.role.id.workload.to_string()
+    }
+}
+
 /// A pod as it was last seen.
 pub(crate) struct LivePod {
     pub(crate) json: Value,
@@ -61,6 +68,8 @@ pub(crate) struct Deployment {
     pub(crate) monitored: Vec<String>,
     /// The UIDs of pods that run other manifests, and may have another login.
     pub(super) outdated: BTreeSet<String>,
+    /// The processes that faults have ended. The status of a pod may still show one as ready.
+    pub(super) ended: RefCell<Vec<Member>>,
     began: Instant,
     /// By UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
@@ -68,7 +77,8 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn new(target: Arc<dyn Target>, client: Arc<Client>, servers: Vec<Rc<Server>>) -> Self {
-        Self { target, client, servers, monitored: Vec::new(), outdated: BTreeSet::new(), began: Instant::now(), pods: RefCell::default() }
+        let (monitored, outdated, ended, pods) = Default::default();
+        Self { target, client, servers, monitored, outdated, ended, began: Instant::now(), pods }
     }
 
     /// The deployment of other manifests in the same place, with the same clock.
@@ -124,6 +134,14 @@ impl Deployment {
         crate::fault::key_of(&self.pod(member).json)
     }
 
+    /// The name under which a headless Service leads to the pod, and to the one that replaces it.
+    pub(crate) fn host(&self, member: &Member) -> Option<String> {
+        let pod = self.pod(member);
+        let spec = pod.typed.spec.as_ref()?;
+        let [hostname, subdomain] = [&spec.hostname, &spec.subdomain].map(|part| part.as_deref().filter(|part| !part.is_empty()));
+        Some(format!("{}.{}", hostname?, subdomain?))
+    }
+
     pub(crate) fn server(&self, member: &Member) -> Result<&Server> {
         let server = self.servers.iter().find(|server| server.runs(member));
         server.map(Rc::as_ref).ok_or_else(|| Error::Undecided(format!("{} is not part of the deployment", member.pod)))
@@ -161,6 +179,9 @@ impl Deployment {
             last_exit: last_exit.map(|exit| (exit.reason.clone().unwrap_or_default(), exit.exit_code)),
             ..Member::default()
         };
+        let is_shown = |ended: &Member| (&ended.uid, &ended.container, ended.restarts) == (&member.uid, &member.container, member.restarts);
+        let is_stale = self.ended.borrow().iter().any(is_shown);
+        member.ready &= !is_stale;
         let state = own.and_then(|own| own.state.as_ref());
         member.state = if self.outdated.contains(&member.uid) {
             State::Silent("it has not been replaced".into())

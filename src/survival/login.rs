@@ -12,7 +12,7 @@ use crate::{
     target::{ContainerRef, Target},
     traffic::{Client, Endpoint, TrafficError},
 };
-pub(crate) use container::listening_port;
+use container::listening_port;
 use credentials::{Credentials, NOPASS};
 use k8s_openapi::api::core::v1::Pod;
 use material::Material;
@@ -73,19 +73,6 @@ impl Access {
             redactor: redactor.clone(),
             material: configured.map(|()| material),
             granted: OnceCell::new(),
-            refusing: RefCell::default(),
-        }
-    }
-
-    /// For a server whose login is already known.
-    pub(crate) fn with(server: &Server, is_sentinel: bool, login: &Endpoint) -> Self {
-        let endpoint = Endpoint { verify: crate::traffic::Verify::Ca, ..login.at("", server.entrance().0) };
-        Self {
-            server: server.clone(),
-            is_sentinel,
-            redactor: Redactor::default(),
-            material: Ok(Material::default()),
-            granted: OnceCell::from(Granted { endpoint, prefix: String::new(), forbidden: Vec::new() }),
             refusing: RefCell::default(),
         }
     }

@@ -225,6 +225,11 @@ pub(crate) struct Crash {
 }
 
 impl Observation {
+    /// The deployment when this fault began.
+    pub(crate) fn view_before(&self, fault: &Fault) -> Option<&View> {
+        self.views.iter().rfind(|view| view.at_ms <= fault.at_ms)
+    }
+
     /// After several events, a loss is judged by one that the manifests do not promise to survive, if there is one.
     pub(super) fn set_event(&mut self, event: Event) {
         let is_unpromised = |earlier: &Event| self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none());

@@ -119,7 +119,7 @@ async fn every_redis_refuses(world: &mut World) -> Step {
 impl World {
     pub(in crate::steps) async fn password_is_required(&mut self) -> Step {
         let client = self.client().await?;
-        for member in self.everybody().await?.every_redis().await? {
+        for member in self.every_redis().await? {
             for (given, password, refusal) in
                 [("without a password", None, "NOAUTH"), ("with a wrong password", Some("of nobody"), "WRONGPASS")]
             {

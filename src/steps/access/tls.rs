@@ -9,7 +9,7 @@ use crate::{
         runbook::the_runbook_is_carried_out,
         stage::{Stage, variants::access::TLS_SECRET},
     },
-    traffic::{Answer, Endpoint},
+    traffic::{Answer, Endpoint, Verify},
     trust,
 };
 use cucumber::{given, then, when};
@@ -121,13 +121,20 @@ fn listening(table: &str) -> BTreeSet<u16> {
 /// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none without.
 #[then("no Redis and no Sentinel answers without TLS")]
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
-    let (group, client, place) = (world.everybody().await?, world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
-    for member in group.every_redis().await?.into_iter().chain(group.every_watcher().await?) {
+    let (client, place) = (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
+    let service = world.run().await?.service().await?.map(|service| service.host);
+    for member in [world.every_redis().await?, world.every_sentinel().await?].concat() {
         let (endpoint, name) = (&member.endpoint, &member.container);
-        // Somebody must be there, or silence would prove nothing.
-        let reply = client.command(endpoint, &["PING"]).await?;
+        // Applications check the name in the certificate.
+        let host = member.host.as_ref().map(|host| format!("{host}.{}.svc.cluster.local", name.namespace));
+        let strict = match host.or_else(|| service.clone()) {
+            Some(host) => Endpoint { verify: Verify::Full, ..endpoint.clone() }.certified_as(host),
+            None => endpoint.clone(),
+        };
+        // Without a server, silence would prove nothing.
+        let reply = client.command(&strict, &["PING"]).await?;
         if endpoint.tls.is_none() || !reply.is_pong() {
-            return Err(Failure::violated(format!("{name} speaks no TLS: {reply}")).pointing_to(place));
+            return Err(Failure::violated(format!("{name} does not answer over TLS: {reply}")).pointing_to(place));
         }
         let ports = listening(&world.stage.ask(&member.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?);
         if !ports.contains(&endpoint.port) {

@@ -5,11 +5,11 @@ use crate::{
     manifest::Place,
     steps::{
         Failure, Step, World,
-        faults::ask,
         manifests::pods::lone_pod,
         phrase::rows,
         stage::{Stage, obstacles::nothing_stands_for},
     },
+    survival::run::ping_from,
     target::{
         Capability, ContainerRef,
         image::{CLIENT_IMAGE, GREETER, GREETER_PORT},
@@ -129,7 +129,7 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
 impl World {
     pub(super) async fn try_connections(&mut self, connections: Vec<Connection>) -> Step {
         self.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-        let (members, place) = (self.everybody().await?.every_redis().await?, self.stage.place_of_policy("/spec/ingress"));
+        let (members, place) = (self.every_redis().await?, self.stage.place_of_policy("/spec/ingress"));
         let workload = self.stage.redis()?.workload;
         let mut unasked = None;
         let mut asked = Vec::new();
@@ -180,19 +180,18 @@ impl World {
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
     let visitor = world.stage.visitor(&peer).await?;
-    let (target, group, place) = (world.stage.target().await?, world.group().await?, world.stage.place_of_policy("/spec/egress"));
+    let (target, members, place) = (world.stage.target().await?, world.every_redis().await?, world.stage.place_of_policy("/spec/egress"));
     // Somebody must reach it, or silence would prove nothing.
     let client = world.client().await?;
     if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT).await? {
         return Err(Failure::broken(format!("{} answers no connection: {why}", visitor.container.pod)));
     }
     let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
-    let members = group.redis().await?;
     for (member, other) in members.iter().zip(members.iter().cycle().skip(1)) {
-        if let Canary::Lost(why) = ask(target.as_ref(), &member.container, &other.endpoint).await? {
+        if let Canary::Lost(why) = ping_from(target.as_ref(), &member.container, &other.endpoint).await? {
             return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
         }
-        if let Canary::Heard(said) = ask(target.as_ref(), &member.container, &greeter).await? {
+        if let Canary::Heard(said) = ping_from(target.as_ref(), &member.container, &greeter).await? {
             return Err(Failure::violated(format!("{} reaches {peer} ({said})", member.name)).pointing_to(place));
         }
     }

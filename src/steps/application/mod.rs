@@ -1,7 +1,7 @@
 //! Steps for any application: send it a request, check the answer, restart it.
 
 mod answers;
-mod names;
+pub(super) mod names;
 mod requests;
 mod workloads;
 

@@ -37,7 +37,7 @@ pub(super) fn service<'s>(set: &'s ManifestSet, name: &str) -> Step<(&'s Object,
     Err(Failure::broken(format!("name one port of {}: {}", service.key(), all.join(" or "))))
 }
 
-fn only<'s>(what: &str, name: &str, all: &[&'s Object]) -> Step<&'s Object> {
+pub(in crate::steps) fn only<'s>(what: &str, name: &str, all: &[&'s Object]) -> Step<&'s Object> {
     let is_meant = |object: &&Object| {
         let mut parts = name.rsplit('/');
         parts.next() == Some(object.name()) && parts.all(|part| part == object.namespace() || part.eq_ignore_ascii_case(object.kind()))

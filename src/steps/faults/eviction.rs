@@ -1,12 +1,16 @@
-//! Redis evicted, by one drain after the other: what a budget allows, and that clients hardly notice.
+//! Steps about evictions and what a disruption budget allows.
 
+use super::node::last_victim;
 use crate::{
-    fault,
-    fault::{FaultError, key_of},
+    fault::key_of,
     manifest::json::holds,
     steps::{
         Failure, Step, World,
         stage::{Stage, live::is_ending},
+    },
+    survival::{
+        Event,
+        run::{Run, Victim},
     },
     target::{Capability, TargetError},
     wait::{Look, Until},
@@ -20,31 +24,30 @@ const COUNTED: Duration = Duration::from_secs(10);
 /// Evicts one Redis pod as a drain does, so that a PodDisruptionBudget can refuse it.
 #[when("a Redis is evicted")]
 async fn a_redis_is_evicted(world: &mut World) -> Step {
-    let target = world.stage.target().await?;
-    target.capability(Capability::DisruptionBudgets).await?;
-    world.have_met().await?;
+    world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
+    world.steady_run().await?;
     world.stage.budgets_have_counted().await?;
-    let pods = world.stage.redis_pods().await?;
-    let pod = pods.iter().find(|pod| !is_ending(pod)).ok_or_else(|| Failure::violated("there is no pod of Redis"))?;
-    world.a_fault_begins(&format!("{} is evicted", key_of(pod).name));
-    world.stage.spoken_of = Some(key_of(pod).name);
-    Until::within(COUNTED)
-        .every(Duration::from_millis(200))
-        .met("one Redis to be evicted", || async {
-            match target.evict(&key_of(pod)).await {
+    let evict = async |run: &Run| {
+        let victim = run.choose(Victim::Redis).await?.swap_remove(0);
+        let pod = run.deployment.key(&victim);
+        run.begin_fault(&[victim], "is evicted");
+        let poll = || async {
+            match run.target().evict(&pod).await {
                 Ok(()) => Ok(Look::Ready(())),
                 Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
                 Err(error) => Err(error.into()),
             }
-        })
-        .await
+        };
+        Until::within(COUNTED).every(Duration::from_millis(200)).met("one Redis to be evicted", poll).await
+    };
+    world.inject_with(Some(Event::NodeDrained), evict).await
 }
 
 /// Tries to evict each of the other Redis pods. The PodDisruptionBudget must refuse every attempt.
 #[then("no other Redis may be evicted while it is away")]
 async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let target = world.stage.target().await?;
-    let first = world.stage.spoken_of.take().ok_or_else(|| Failure::broken("none was evicted by an earlier step"))?;
+    let first = last_victim(world.run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
     let others = || pods.iter().filter(|pod| pod["metadata"]["name"] != first.as_str());
     if pods.iter().any(|pod| pod["metadata"]["name"] == first.as_str() && !is_ending(pod) && holds(pod, "Ready")) {
@@ -79,30 +82,6 @@ async fn the_budget_keeps_available(world: &mut World, available: u64, all: u64)
         })
         .await
         .map_err(|failure| failure.pointing_to(place))
-}
-
-/// Drains each node and reopens it before the next. Then waits until every Redis is ready and all agree on one master.
-#[when("the nodes that run Redis are drained, one after the other")]
-async fn the_nodes_are_drained(world: &mut World) -> Step {
-    let target = world.stage.target().await?;
-    target.capability(Capability::NodeFaults).await?;
-    world.the_master_is_about_to_go().await?;
-    world.stage.spoken_of = None;
-    let nodes: Vec<String> =
-        world.stage.redis_pods().await?.iter().filter_map(|pod| Some(pod["spec"]["nodeName"].as_str()?.to_owned())).collect();
-    // As long as a drain asks again: the pod before must be ready first.
-    let limit = world.stage.start_limit()?;
-    for node in nodes {
-        world.a_fault_begins(&format!("node {node} is drained"));
-        fault::drain_node(target.as_ref(), &node, limit).await.map_err(|error| match error {
-            FaultError::Kept(why) => Failure::violated(format!("the drain of {node} does not end: {why}")),
-            other => other.into(),
-        })?;
-        // Its volume is there, so that the pod waits until the node takes it again.
-        fault::uncordon_node(target.as_ref(), &node).await?;
-    }
-    world.redis_becomes_ready(None).await?;
-    world.settled().await.map(drop)
 }
 
 impl Stage {

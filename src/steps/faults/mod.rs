@@ -1,103 +1,41 @@
-//! Phrases that break something, each with proof that it broke; a file a kind of fault.
+//! Steps that inject and heal faults through the scenario's run, and the timeline that reports show of them.
 
-pub(super) mod placement;
-
-mod ending;
 mod eviction;
 mod failover;
-mod freezing;
-mod links;
 mod node;
 mod partition;
-mod quorum;
+mod placement;
+mod probes;
 mod rollout;
-mod tilt;
 
-use self::{failover::Failover, freezing::Useless, links::CutOff, rollout::Rollout};
 use crate::{
     fault::FaultError,
     manifest::Place,
-    steps::{Failure, Step, World, manifests::claims::Growth, stage::live::restarts},
-    survival,
-    target::{ContainerRef, Link, Loss},
-    traffic::Endpoint,
+    steps::{Failure, Step, World, survival::unless_stalled, words},
+    survival::{
+        self,
+        run::{FaultKind, Goal, Run, Victim},
+    },
     verdict::history::{Event, EventKind, Limit, Span},
 };
-pub(super) use partition::ask;
-use serde_json::{Value, json};
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use cucumber::{then, when};
+pub(super) use failover::RECONNECT;
+pub(super) use node::the_node_is_drained;
+pub(super) use rollout::redis_is_rolled_out;
+use serde_json::json;
+use std::time::{Duration, Instant};
 
-/// What was broken in this scenario.
+/// What was broken and healed in this scenario.
 #[derive(Debug, Default)]
-pub(super) struct FaultLog {
-    /// When the last fault began.
+pub(super) struct Timeline {
+    /// When the last fault took effect or was healed.
     pub(super) began: Option<Instant>,
-    /// How Redis was ended.
-    pub(super) end: Option<survival::Event>,
-    /// SIGTERM did not end it in its grace period, so that it was killed.
-    pub(super) outlived_its_grace: bool,
-    /// Which instance was ended: it counts as ready no more, whatever its status still says.
-    pub(super) ended: Option<Instance>,
-    /// The node that is gone, or takes no pods.
-    node: Option<String>,
-    /// Nodes that take no pods, for a time.
-    pub(super) cordoned: Vec<String>,
-    /// The claims that Redis had.
-    pub(super) claims: BTreeSet<String>,
-    /// Who serves nobody any more, and should leave its Service.
-    useless: Option<Useless>,
-    /// Every link that is cut or loses packets.
-    links: Vec<Link>,
-    /// Redis as it was when it was cut off.
-    cut_off: Option<CutOff>,
-    /// A master that was lost, and what was seen since.
-    failover: Option<Failover>,
-    /// The Redis that came after it: what clients wrote is read there, whatever a Sentinel says that learns of it last.
-    pub(super) successor: Option<Endpoint>,
-    /// What is lost on them, and who could reach whom before.
-    witness: Option<(Loss, ContainerRef, Endpoint)>,
-    /// A rollout that was watched from its beginning to its end.
-    rollout: Option<Rollout>,
-    /// An attempt to make a claim larger.
-    pub(super) growth: Option<Growth>,
-    /// Each fault, each end of one and each recovery that we waited for, in order.
-    events: Vec<Event>,
+    /// Each fault, each healing and each recovery, in order.
+    pub(super) events: Vec<Event>,
     /// How long recovery from the last fault may take.
-    limit: Option<Limit>,
-}
-
-impl FaultLog {
-    /// The instance that a fault has ended.
-    pub(super) fn ended(&self) -> Option<Instance> {
-        self.ended.clone()
-    }
-
-    /// What was broken and mended, and how long recovery may take.
-    pub(super) fn told(&self) -> (&[Event], Option<&Limit>) {
-        (&self.events, self.limit.as_ref())
-    }
-}
-
-/// One run of a container: a pod, and how often its container had been restarted.
-#[derive(Clone, Debug)]
-pub(super) struct Instance {
-    uid: String,
-    restarts: u64,
-}
-
-impl Instance {
-    /// The run that the pod's status shows now.
-    pub(super) fn of(pod: &Value, container: &str) -> Self {
-        Self { uid: pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned(), restarts: restarts(pod, container) }
-    }
-
-    /// Whether the status still shows this run, or an earlier one.
-    pub(super) fn is_shown_by(&self, pod: &Value, container: &str) -> bool {
-        pod["metadata"]["uid"] == self.uid.as_str() && restarts(pod, container) <= self.restarts
-    }
+    pub(super) limit: Option<Limit>,
+    /// How many faults of the run are among the events.
+    recorded: usize,
 }
 
 impl From<FaultError> for Failure {
@@ -105,44 +43,64 @@ impl From<FaultError> for Failure {
         match error {
             FaultError::Target(error) => error.into(),
             FaultError::Traffic(error) => error.into(),
-            // Whoever keeps a pod from being evicted has promised nothing of what becomes of it then.
+            // Manifests that keep a pod from being evicted promise nothing about its eviction.
             FaultError::Kept(reason) => Self::skipped(format!("the manifests keep the pod where it is: {reason}")),
-            // Not proved is not done: nothing that follows would mean anything.
             unproved @ FaultError::Unproved(_) => Self::broken(unproved.to_string()),
         }
     }
 }
 
 impl World {
-    /// Remembers which run of Redis is about to end, once all know each other.
-    async fn redis_is_about_to_end(&mut self) -> Step {
-        self.have_met().await?;
-        let (pod, redis) = (self.stage.redis_pod().await?, self.stage.redis()?);
-        self.fault.ended = Some(Instance::of(&pod, &redis.container));
+    /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the manifests allow.
+    pub(super) async fn inject_with<T>(&mut self, like: Option<survival::Event>, inject: impl AsyncFnOnce(&Run) -> Step<T>) -> Step<T> {
+        let run = self.steady_run().await?;
+        run.prepare_fault(like).await?;
+        self.trial.is_after_event = false;
+        let result = inject(&run).await;
+        self.record_faults(&run);
+        result
+    }
+
+    pub(super) async fn inject(&mut self, victim: Victim, kind: FaultKind) -> Step {
+        let inject = async |run: &Run| {
+            Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
+            Ok(run.update_fault(|fault| fault.outlived_grace))
+        };
+        if self.inject_with(Some(kind.event()), inject).await? {
+            self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
+        }
         Ok(())
     }
 
-    /// Records a fault that the survival engine injected `ago`.
-    pub(super) fn a_fault_began(&mut self, what: &str, ago: Duration) {
-        self.a_fault_begins(what);
-        self.fault.began = Instant::now().checked_sub(ago);
-        if let Some(event) = self.fault.events.last_mut() {
-            event.at = event.at.saturating_sub(ago);
+    pub(super) async fn heal(&mut self) -> Step {
+        let run = self.run().await?;
+        self.a_fault_is_healed("the fault is healed");
+        Box::pin(run.heal()).await?;
+        self.fault.began = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Adds the run's new faults to the timeline.
+    pub(super) fn record_faults(&mut self, run: &Run) {
+        let faults = &run.observation.borrow().faults;
+        for fault in faults.iter().skip(std::mem::replace(&mut self.fault.recorded, faults.len())) {
+            self.record(EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
+            self.fault.began = run.effective.get();
         }
     }
 
+    /// Records a fault that does not hit the servers of the run, such as the restart of an application.
     pub(super) fn a_fault_begins(&mut self, what: &str) {
         self.fault.began = Some(Instant::now());
-        self.happens(EventKind::Fault, what);
+        self.record(EventKind::Fault, what, Duration::ZERO);
     }
 
-    /// What was broken is mended.
     pub(super) fn a_fault_is_healed(&mut self, what: &str) {
-        self.happens(EventKind::Healed, what);
+        self.record(EventKind::Healed, what, Duration::ZERO);
     }
 
-    fn happens(&mut self, kind: EventKind, what: &str) {
-        self.fault.events.push(Event { at: self.stage.evidence().clock().elapsed(), kind, what: what.to_owned() });
+    fn record(&mut self, kind: EventKind, what: &str, ago: Duration) {
+        self.fault.events.push(Event { at: self.stage.evidence().clock().elapsed().saturating_sub(ago), kind, what: what.to_owned() });
         let kind = match kind {
             EventKind::Fault => "fault",
             EventKind::Healed => "healed",
@@ -151,30 +109,76 @@ impl World {
         self.stage.evidence().timeline(kind, json!({ kind: what }));
     }
 
-    /// Redis is there again after the last fault.
     pub(super) fn redis_is_back(&mut self) {
         if self.fault.began.is_some() {
-            self.happens(EventKind::Ready, "Redis is ready again");
+            self.record(EventKind::Ready, "Redis is ready again", Duration::ZERO);
         }
     }
 
-    /// Recovery may take so long from then on; the report shows it beside what it took.
-    pub(super) fn recovery_is_due(&mut self, since: Instant, time: Duration, by: &str, place: Option<Place>) {
+    /// The report shows this limit beside the time that recovery took.
+    fn recovery_is_due(&mut self, since: Instant, time: Duration, by: &str, place: Option<Place>) {
         let from = self.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
         self.fault.limit = Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
     }
+
+    fn fault_began(&self) -> Step<Instant> {
+        self.fault.began.ok_or_else(|| Failure::broken("no earlier step injected a fault"))
+    }
+
+    /// Waits from now on until Redis is ready. `by` says where the limit comes from.
+    pub(super) async fn is_ready_within(&mut self, limit: Duration, by: &str) -> Step {
+        let Some(began) = self.fault.began else { return self.redis_becomes_ready(Some(limit)).await };
+        self.recovery_is_due(Instant::now(), limit, by, None);
+        self.redis_becomes_ready(Some(limit)).await?;
+        self.redis_is_back();
+        self.stage.note(format!("ready and answering {:.1} s after the fault", began.elapsed().as_secs_f64()));
+        Ok(())
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Injects the fault and waits for proof that it happened. A freeze and an isolation last until they are healed.
+#[when(expr = "{victim} is {fault}")]
+async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
+    let is_total = (victim.0, fault.0) == (Victim::Redis, FaultKind::Isolate);
+    world.inject(victim.0, if is_total { FaultKind::Disconnect } else { fault.0 }).await
+}
 
-    #[test]
-    fn what_a_pod_shows_of_the_time_before_the_fault_is_known_by_uid_and_restarts() {
-        let pod = |uid: &str, restarts: u64| json!({ "metadata": { "uid": uid }, "status": { "containerStatuses": [{ "name": "redis", "restartCount": restarts }] } });
-        let ended = Instance::of(&pod("a", 1), "redis");
-        assert!(ended.is_shown_by(&pod("a", 1), "redis"));
-        assert!(!ended.is_shown_by(&pod("a", 2), "redis"), "restarted in place");
-        assert!(!ended.is_shown_by(&pod("b", 0), "redis"), "another pod");
+/// Waits, so that the fault has time to show its effect.
+#[when(expr = "the fault lasts for {duration}")]
+pub(super) async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
+    Ok(world.run().await?.pass(time.0).await?)
+}
+
+/// Ends every fault that lasts: frozen processes continue, the network works, and nodes come back.
+#[when("the fault is healed")]
+async fn the_fault_is_healed(world: &mut World) -> Step {
+    world.heal().await
+}
+
+/// Waits until every Redis pod is ready and Redis answers through its Service. The time counts from this step.
+#[then(expr = "Redis is ready within {duration}")]
+async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
+    world.is_ready_within(limit.0, "the document").await
+}
+
+/// From the last fault or its healing: all is as healthy as before. While a fault lasts, a master that it does not hold accepts writes.
+#[then(expr = "Redis recovers within {duration}")]
+async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
+    let (run, began, limit) = (world.run().await?, world.fault_began()?, limit.0);
+    world.recovery_is_due(began, limit, "the document", None);
+    let (left, is_lasting) = (limit.saturating_sub(began.elapsed()), run.has_lasting_fault());
+    let settling = if is_lasting { run.await_masters(Some(left)).await? } else { run.await_goal(Goal::Recovered, Some(left)).await? };
+    let what = format!("Redis has not recovered after {:.1} s", limit.as_secs_f64());
+    world.is_settled(&run, &what, settling).await?;
+    // Earlier steps may have used up the time. The last change of roles shows when it was over.
+    let took = began.elapsed().saturating_sub(if left.is_zero() { run.steady_for() } else { Duration::ZERO });
+    if left.is_zero() && took > limit {
+        return Err(unless_stalled(&run, Failure::violated(format!("{what}: it took {:.1} s", took.as_secs_f64()))));
     }
+    if !is_lasting {
+        world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
+    }
+    world.redis_is_back();
+    world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
+    Ok(())
 }

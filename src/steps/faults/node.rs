@@ -1,124 +1,114 @@
-//! A node lost and given back, and one drained that takes pods again.
+//! Steps about nodes that are drained, lost or restarted.
 
 use crate::{
-    fault,
-    fault::{DRAIN, NODE_MONITOR, key_of},
-    manifest::json::holds,
-    steps::{
-        Failure, Step, World,
-        stage::live::{is_ending, last_event_of},
+    fault::{self, FaultError, NODE_MONITOR},
+    steps::{Failure, Step, World, words},
+    survival::{
+        self, Event,
+        run::{FaultKind, Run},
+        view::{Member, State},
     },
-    survival::Event,
-    target::Target,
     wait::{Look, Until},
 };
 use cucumber::{then, when};
-use serde_json::Value;
-use std::sync::Arc;
+use std::time::Duration;
 
-impl World {
-    /// A fault of the node that runs Redis begins, which ends its pod in this way: the target, the pod, and the node.
-    async fn a_fault_of_its_node_begins(&mut self, what: &str, end: Event) -> Step<(Arc<dyn Target>, Value, String)> {
-        let target = self.stage.target().await?;
-        fault::can_break_nodes(target.as_ref()).await?;
-        self.redis_is_about_to_end().await?;
-        let pod = self.stage.redis_pod().await?;
-        let node = pod["spec"]["nodeName"].as_str().ok_or_else(|| Failure::broken("the pod of Redis is on no node"))?.to_owned();
-        self.a_fault_begins(&format!("node {node} {what}"));
-        self.fault.node = Some(node.clone());
-        self.fault.end = Some(end);
-        Ok((target, pod, node))
-    }
-
-    /// The node that runs Redis is lost, and the cluster has seen that its pod is.
-    pub(super) async fn lose_its_node(&mut self) -> Step {
-        let (target, pod, node) = self.a_fault_of_its_node_begins("is lost", Event::NodeLost).await?;
-        fault::lose_node(target.as_ref(), &node, NODE_MONITOR).await?;
-        let (key, uid) = (key_of(&pod), pod["metadata"]["uid"].clone());
-        Until::within(NODE_MONITOR)
-            .on(target.changes())
-            .met::<_, Failure, _>(format!("{key} not to be ready any more"), || async {
-                let ready = target.get(&key).await?.is_some_and(|now| now["metadata"]["uid"] == uid && holds(&now, "Ready"));
-                Ok(if ready { Look::NotYet("Ready is True".into()) } else { Look::Ready(()) })
-            })
-            .await
-    }
+/// The Redis that the last fault hit, as it was before.
+pub(super) fn last_victim(run: &Run) -> Step<Member> {
+    let observation = run.observation.borrow();
+    let victim = observation.faults.last().and_then(|fault| {
+        observation.view_before(fault)?.members.iter().find(|member| !member.is_sentinel && fault.pods.contains(&member.pod))
+    });
+    victim.cloned().ok_or_else(|| Failure::broken("no earlier step injected a fault into a Redis"))
 }
 
-/// Stops the node without warning and waits until the pod is no longer ready. The node stays off until a later step.
-#[when("the node that runs Redis is lost")]
-async fn the_node_is_lost(world: &mut World) -> Step {
-    world.lose_its_node().await
+/// Stops the node without warning. It stays off until the fault is healed.
+#[when(expr = "the node of {victim} is lost")]
+async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> Step {
+    world.inject(victim.0, FaultKind::LoseNode).await
+}
+
+/// Evicts the node's pods as `kubectl drain` does. It takes no pods until the fault is healed.
+#[when(expr = "the node of {victim} is drained")]
+pub(in crate::steps) async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
+    if world.stage.redis()?.workload.kind == "DaemonSet" {
+        return Err(Failure::skipped("a drain leaves the pods of a DaemonSet running"));
+    }
+    world.inject(victim.0, FaultKind::DrainNode).await
 }
 
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
 #[then("the replacement is Pending, and the event tells that its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> Step {
-    let target = world.stage.target().await?;
-    let redis = world.stage.redis()?;
-    let lost = world.fault.node.clone().ok_or_else(|| Failure::broken("no node was lost by an earlier step"))?;
-    let limit =
-        world.stage.redis_pods().await?.first().map_or(NODE_MONITOR, |pod| fault::toleration(pod) + NODE_MONITOR + world.stage.patience());
-    let told = Until::within(limit)
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("a pod of {} that waits for a volume on {lost}", redis.workload), || async {
-            let pods = redis.pods(target.as_ref()).await?;
-            let events = target.list("Event", Some(&redis.workload.namespace)).await?;
-            let Some(pod) = pods.iter().find(|pod| pod["spec"]["nodeName"].is_null() && !is_ending(pod)) else {
-                // A StatefulSet makes no second pod of a name before it is sure that the first one has ended.
-                let held = pods.iter().find(|pod| pod["spec"]["nodeName"] == lost.as_str() && is_ending(pod));
-                if let Some(held) = held.filter(|_| redis.workload.kind == "StatefulSet") {
-                    let name = held["metadata"]["name"].as_str().unwrap_or_default();
-                    return Ok(Look::Ready(format!(
-                        "{name} is Terminating, and its StatefulSet makes no other before {lost} tells that it has ended"
-                    )));
+    let (run, redis) = (world.run().await?, world.stage.redis()?);
+    let old = last_victim(&run)?;
+    let poll = || async {
+        let view = run.poll().await?;
+        for member in view.members.iter().filter(|member| member.workload == old.workload) {
+            match &member.state {
+                State::Unschedulable(why) if why.contains("node affinity") => return Ok(Look::Ready(why.clone())),
+                // A StatefulSet makes no second pod of a name before it knows that the first one has ended.
+                _ if member.uid == old.uid && member.terminating && redis.workload.kind == "StatefulSet" => {
+                    return Ok(Look::Ready(format!("{} is Terminating, and is not replaced before {} returns", old.pod, old.node)));
                 }
-                if let Some(elsewhere) = pods.iter().find(|pod| holds(pod, "Ready")) {
-                    let failure = Failure::violated(format!(
-                        "{} is ready on {}: its volume is not bound to the node that it had",
-                        elsewhere["metadata"]["name"], elsewhere["spec"]["nodeName"]
-                    ));
-                    return Err(failure.pointing_to(Some(redis.role.data.place.clone())));
+                State::Redis(_) if member.uid != old.uid && member.ready => {
+                    let seen = format!("{} is ready on {}: its volume is not bound to the node that it had", member.pod, member.node);
+                    return Err(Failure::violated_at(redis.role.data.place.clone(), seen));
                 }
-                return Ok(Look::NotYet(format!("{} pods, none waits for a node", pods.len())));
-            };
-            let event = last_event_of(&events, pod);
-            Ok(if event.contains("node affinity") { Look::Ready(event) } else { Look::NotYet(event) })
-        })
-        .await?;
-    world.stage.note(format!("while the node is gone: {told}"));
-    Ok(())
-}
-
-/// Starts the node that an earlier step stopped, with the data on its disks.
-#[when("the lost node comes back")]
-async fn the_lost_node_comes_back(world: &mut World) -> Step {
-    let target = world.stage.target().await?;
-    let node = world.fault.node.take().ok_or_else(|| Failure::broken("no node was lost by an earlier step"))?;
-    world.a_fault_is_healed(&format!("node {node} is back"));
-    fault::return_node(target.as_ref(), &node, NODE_MONITOR).await?;
-    Ok(())
-}
-
-/// Evicts the node's pods and lets no new ones start there, as `kubectl drain` does.
-#[when("the node that runs Redis is drained")]
-async fn the_node_is_drained(world: &mut World) -> Step {
-    let (target, pod, node) = world.a_fault_of_its_node_begins("is drained", Event::PodDeleted).await?;
-    fault::drain_node(target.as_ref(), &node, DRAIN).await?;
-    match target.get(&key_of(&pod)).await? {
-        Some(now) if now["metadata"]["uid"] == pod["metadata"]["uid"] => {
-            Err(Failure::skipped(format!("a drain leaves {} where it is", key_of(&pod))))
+                _ => {}
+            }
         }
-        _ => Ok(()),
-    }
+        Ok(Look::NotYet(view.to_string()))
+    };
+    let limit = fault::toleration(&run.deployment.pod(&old).json) + NODE_MONITOR + world.stage.patience();
+    let what = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
+    let reason = Until::within(limit).on(run.target().changes()).met(what, poll).await?;
+    world.stage.note(format!("while the node is gone: {reason}"));
+    Ok(())
 }
 
-/// Lets new pods start on the drained node, as `kubectl uncordon` does.
-#[when("the drained node takes pods again")]
-async fn the_drained_node_takes_pods_again(world: &mut World) -> Step {
-    let target = world.stage.target().await?;
-    let node = world.fault.node.take().ok_or_else(|| Failure::broken("no node was drained by an earlier step"))?;
-    world.a_fault_is_healed(&format!("node {node} takes pods again"));
-    fault::uncordon_node(target.as_ref(), &node).await?;
+/// Drains each node and reopens it before the next. Then waits until every Redis is ready and all agree on one master.
+#[when("the nodes that run Redis are drained, one after the other")]
+async fn the_nodes_are_drained(world: &mut World) -> Step {
+    // The pod before must be ready first.
+    let limit = world.stage.start_limit()?;
+    let drain = async |run: &Run| {
+        for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
+            match run.drain(member, limit).await {
+                Err(survival::Error::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
+                    return Err(Failure::violated(format!("the drain of {} does not end: {error}", member.node)));
+                }
+                drained => drained?,
+            }
+            // The pod waits for its volume, which is on that node.
+            run.heal().await?;
+        }
+        Ok(())
+    };
+    world.inject_with(Some(Event::NodeDrained), drain).await?;
+    world.redis_becomes_ready(None).await?;
+    world.agreed().await.map(drop)
+}
+
+/// Stops every pod at once, keeps only the volumes, and starts everything again. Clients stop writing before.
+#[when("the whole cluster is stopped and started")]
+async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
+    let restart = async |run: &Run| {
+        let (target, container) = (run.target(), run.deployment.container(&run.master()));
+        let before = target.process(&container).await?;
+        run.stop_clients().await?;
+        run.begin_fault(&run.view().members, "is stopped with the whole cluster");
+        target.restart_everything().await?;
+        let poll = || async {
+            Ok(match target.process(&container).await {
+                Ok(now) if now == before => Look::NotYet("the same process runs".into()),
+                _ => Look::Ready(()),
+            })
+        };
+        let stopped = Until::within(Duration::from_secs(120)).on(target.changes()).met::<_, FaultError, _>("Redis to stop", poll);
+        Ok(stopped.await?)
+    };
+    world.inject_with(Some(Event::PodForceDeleted), restart).await?;
+    world.data.client = None;
     Ok(())
 }

@@ -1,124 +1,101 @@
-//! A master that is cut off from all others, while clients still reach it.
+//! Steps about links between Redis and Sentinel pods that are cut or lose packets.
 
-use super::{failover::ELECTION, freezing::Useless};
+use super::failover::{ELECTION, old_master};
 use crate::{
-    fault::{self, Canary, FaultError},
-    steps::{
-        Failure, Step, World,
-        redis::members::{Member, Members},
+    steps::{Failure, Step, World},
+    survival::{
+        Event,
+        run::{Run, Victim},
+        view::Member,
     },
-    target::{Capability, ContainerRef, Link, Loss, Target},
-    traffic::{Answer, Endpoint, NOBODYS},
-    wait::{Look, Until, pause},
+    target::{Link, Loss},
+    traffic::{Answer, NOBODYS, Observation},
+    wait::{Look, Until},
 };
 use cucumber::{then, when};
-use std::time::{Duration, Instant};
+use std::{
+    num::NonZeroU16,
+    time::{Duration, Instant},
+};
 
 /// Redis counts its replicas once a second, and each reports once a second.
 const COUNTED: Duration = Duration::from_secs(2);
 
-/// Asks from within one container whether somebody answers at another: a refusal is an answer, silence is none.
-pub(in crate::steps) async fn ask(target: &dyn Target, from: &ContainerRef, to: &Endpoint) -> Result<Canary, FaultError> {
-    let port = to.port.to_string();
-    let answer = target.exec(from, &["timeout", "1", "redis-cli", "-h", &to.host, "-p", &port, "PING"], b"").await?;
-    let said = String::from_utf8_lossy(&[answer.stdout, answer.stderr].concat()).trim().to_owned();
-    Ok(if said.is_empty() { Canary::Lost(format!("{} is silent", to.host)) } else { Canary::Heard(said) })
+/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
+pub(super) fn alone_at_most(run: &Run) -> Duration {
+    let lag = run.observation.borrow().shards[0].config.get("min-replicas-max-lag").and_then(|lag| lag.parse().ok());
+    Duration::from_secs(lag.unwrap_or(10)) + COUNTED + ELECTION
+}
+
+pub(super) async fn roles_over_time(run: &Run) -> Step<Observation> {
+    run.stop_observing().await?.ok_or_else(|| Failure::broken("no earlier step injected a fault into a set with Sentinels"))
 }
 
 impl World {
-    /// Cuts the links, over which the witness reached the other one.
-    pub(super) async fn cut(&mut self, what: &str, links: Vec<Link>, witness: &Member, other: &Member) -> Step {
-        self.lose(Loss::Every, what, links, witness, other).await
-    }
-
-    /// Lets the links lose packets, over which the witness reached the other one.
-    pub(super) async fn lose(&mut self, lost: Loss, what: &str, links: Vec<Link>, witness: &Member, other: &Member) -> Step {
-        let target = self.stage.target().await?;
-        self.fault.witness = Some((lost, witness.container.clone(), other.endpoint.clone()));
-        self.break_links(what, links, lost, || ask(target.as_ref(), &witness.container, &other.endpoint)).await
-    }
-
-    /// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
-    pub(super) async fn alone_at_most(&mut self, master: &Endpoint) -> Step<Duration> {
-        let lag = self.setting_at(master, "min-replicas-max-lag").await?.unwrap_or_else(|| "10".into());
-        let lag = lag.parse().map_err(|_| Failure::broken(format!("min-replicas-max-lag is {lag}")))?;
-        Ok(Duration::from_secs(lag) + COUNTED + ELECTION)
-    }
-
-    /// Cuts one pod off from those of all others, as `other` sees.
-    pub(super) async fn cut_off_from_all(&mut self, lonely: &Member, other: &Member, seen: &Members) -> Step {
-        let mut links = Link::among(&seen.pods());
-        links.retain(|link| link.is_of(&lonely.key()));
-        self.cut(&format!("{} is cut off from {} others", lonely.name, links.len() / 2), links, other, lonely).await
+    /// Makes the links among the pods of the chosen members lose packets. The first two of them show that it does.
+    async fn cut_among(&mut self, loss: Loss, verb: &str, choose: impl AsyncFnOnce(&Run) -> Step<Vec<Member>>) -> Step {
+        let cut = async |run: &Run| {
+            let members = choose(run).await?;
+            let other = members.iter().find(|member| member.uid != members[0].uid);
+            let other = other.ok_or_else(|| Failure::skipped(format!("this step needs two pods: {}", run.view())))?;
+            let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
+            run.begin_fault(&members, verb);
+            Ok(run.cut(&[], links, loss, Some(run.witness(&members[0], other)?)).await?)
+        };
+        self.inject_with(Some(Event::MasterIsolated), cut).await
     }
 }
 
-/// Blocks the network between the master's pod and these pods. Clients still reach the old master, as in a split brain.
-#[when("the master is cut off from every other Redis and Sentinel")]
-async fn the_master_is_cut_off(world: &mut World) -> Step {
-    world.stage.target().await?.capability(Capability::Partition).await?;
-    let (master, seen) = world.the_master_is_about_to_go().await?;
-    let witness = seen.another_than(&master).ok_or_else(|| Failure::broken("there is no other Redis"))?;
-    world.cut_off_from_all(&master, witness, &seen).await
+/// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
+#[when("the Sentinels are cut off from each other")]
+async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
+    world.monitor().await?;
+    let sentinels = async |run: &Run| Ok(run.view().members.into_iter().filter(|member| member.is_sentinel).collect());
+    world.cut_among(Loss::Every, "is cut off from the other Sentinels", sentinels).await
 }
 
-/// Waits before the next step, so that the fault has time to show its effect.
-#[when(expr = "that lasts for {int} seconds more")]
-async fn that_lasts(_world: &mut World, seconds: u64) -> Step {
-    // What two masters acknowledge meanwhile is what this is about.
-    pause(Duration::from_secs(seconds)).await;
-    Ok(())
+/// Makes the network between these pods unreliable: with 10, one packet in ten is lost at random.
+#[when(expr = "one packet in {int} is lost between the Redis and Sentinels")]
+async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
+    let loss = NonZeroU16::new(packets).map(Loss::OneIn).ok_or_else(|| Failure::broken("there is no packet in 0"))?;
+    world.cut_among(loss, &format!("loses one packet in {packets}"), async |run: &Run| Ok(run.view().members)).await
 }
 
-/// Repairs the network between the pods of Redis and Sentinel after an earlier step blocked it.
-#[when("every link is open again")]
-async fn every_link_is_open_again(world: &mut World) -> Step {
-    let links = std::mem::take(&mut world.fault.links);
-    if links.is_empty() {
-        return Err(Failure::broken("no earlier step has cut off a pod"));
-    }
-    let (lost, from, to) = world.fault.witness.take().ok_or_else(|| Failure::broken("no connection showed that a link was cut"))?;
-    let target = world.stage.target().await?;
-    world.a_fault_is_healed("links are open again");
-    fault::reconnect(target.as_ref(), &links, lost, || ask(target.as_ref(), &from, &to)).await?;
-    // What follows is due from now on.
-    world.fault.began = Some(Instant::now());
-    Ok(())
+/// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still reach the master.
+#[when("one Sentinel is cut off from the healthy master")]
+async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
+    world.monitor().await?;
+    let pair = async |run: &Run| Ok([run.choose(Victim::Sentinel).await?, run.choose(Victim::Master).await?].concat());
+    world.cut_among(Loss::Every, "is cut off from the other", pair).await
 }
 
 /// The isolated master must refuse writes after `min-replicas-max-lag` and at most 4 more seconds.
 #[then("it stops acknowledging within the lag that it allows its replicas")]
 async fn it_stops_acknowledging(world: &mut World) -> Step {
-    let old = world.fault.old_master()?;
-    let member = world.group().await?.redis().await?.into_iter().find(|member| member.name == old);
-    let member = member.ok_or_else(|| Failure::broken(format!("{old} is gone")))?;
-    let limit = world.alone_at_most(&member.endpoint).await?;
-    let (client, began) = (world.client().await?, world.fault.began.unwrap_or_else(Instant::now));
-    let place = world.stage.place_of_setting(&["min-replicas-to-write"]);
-    let said = Until::within(limit.saturating_sub(began.elapsed()))
-        .every(Duration::from_millis(100))
-        .met::<_, Failure, _>(format!("{old} to refuse writes"), || async {
-            // A write that changes nothing where nobody has the key.
-            let reply = client.command(&member.endpoint, &["UNLINK", NOBODYS]).await?;
-            Ok(match &reply.answer {
-                Answer::Refused(why) if why.starts_with("NOREPLICAS") || why.starts_with("READONLY") => Look::Ready(why.clone()),
-                Answer::Value(_) => Look::NotYet("it acknowledges them".into()),
-                _ => Look::NotYet(reply.to_string()),
-            })
+    let (run, began) = (world.run().await?, world.fault_began()?);
+    let old = old_master(&run)?;
+    let endpoint = run.deployment.endpoint(&old)?;
+    let poll = || async {
+        // The key does not exist, so this write changes nothing.
+        let reply = run.deployment.client.command(&endpoint, &["UNLINK", NOBODYS]).await?;
+        Ok(match &reply.answer {
+            Answer::Refused(why) if why.starts_with("NOREPLICAS") || why.starts_with("READONLY") => Look::Ready(why.clone()),
+            Answer::Value(_) => Look::NotYet("it acknowledges them".into()),
+            _ => Look::NotYet(reply.to_string()),
         })
-        .await
-        .map_err(|failure| failure.pointing_to(place))?;
-    let process = world.stage.target().await?.process(&member.container).await?;
-    let address = member.endpoint.host.clone().into();
-    world.fault.useless = Some(Useless { container: member.container, address, process, since: Instant::now() });
-    world.stage.note(format!("{old} took no writes any more {:.1} s after it was cut off ({said})", began.elapsed().as_secs_f64()));
+    };
+    let wait = Until::within(alone_at_most(&run).saturating_sub(began.elapsed())).every(Duration::from_millis(100));
+    let refusal = wait.met::<_, Failure, _>(format!("{} to refuse writes", old.pod), poll).await;
+    let refusal = refusal.map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["min-replicas-to-write"])))?;
+    world.data.refusing_since = Some(Instant::now());
+    world.stage.note(format!("{} refused writes {:.1} s after it was cut off ({refusal})", old.pod, began.elapsed().as_secs_f64()));
     Ok(())
 }
 
 /// Looks back at the whole failover. Fails if two masters accepted writes at the same time for longer than this.
 #[then(expr = "never were two masters writable for longer than {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
-    let seen = world.fault.observation(world.stage.evidence()).await?;
+    let seen = roles_over_time(world.run().await?.as_ref()).await?;
     if seen.masters().len() < 2 {
         return Err(Failure::broken(format!("no other master was seen than {:?}", seen.masters())));
     }

@@ -67,7 +67,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
     for node in nodes.iter().filter(|node| node["spec"]["unschedulable"] != true).skip(count) {
         let name = json::text(node, "/metadata/name").to_owned();
         fault::cordon_node(target.as_ref(), &name).await?;
-        world.fault.cordoned.push(name);
+        world.data.cordoned.push(name);
     }
     Ok(())
 }
@@ -76,7 +76,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
 #[when("every node takes pods again")]
 async fn every_node_takes_pods(world: &mut World) -> Step {
     let target = world.stage.target().await?;
-    for node in std::mem::take(&mut world.fault.cordoned) {
+    for node in std::mem::take(&mut world.data.cordoned) {
         fault::uncordon_node(target.as_ref(), &node).await?;
     }
     Ok(())
@@ -141,7 +141,7 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
             return Err(Failure::violated(format!("{} is not of {name} alone", key.name)).pointing_to(place));
         }
     }
-    world.fault.claims = seen;
+    world.data.claims = seen;
     Ok(())
 }
 
@@ -155,7 +155,7 @@ async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
         let live = target.get(&key).await?.ok_or_else(|| Failure::violated(format!("{key} is gone")))?;
         now.insert(identity(&live));
     }
-    if now.is_empty() || now != world.fault.claims {
+    if now.is_empty() || now != world.data.claims {
         return Err(Failure::violated("a Redis has another claim than before"));
     }
     Ok(())

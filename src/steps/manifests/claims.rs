@@ -229,7 +229,7 @@ async fn the_claim_is_patched(world: &mut World, name: String, namespace: String
         Err(crate::target::TargetError::Refused { reason, .. }) => Err(reason),
         Err(other) => return Err(other.into()),
     };
-    world.fault.growth = Some(Growth { key, size, before: before["status"]["capacity"]["storage"].clone(), outcome });
+    world.data.growth = Some(Growth { key, size, before: before["status"]["capacity"]["storage"].clone(), outcome });
     Ok(())
 }
 
@@ -245,7 +245,7 @@ pub(in crate::steps) struct Growth {
 /// After a patch of the claim: the volume must grow, or the cluster must say that its storage class cannot grow.
 #[then("it has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
-    let growth = world.fault.growth.take().ok_or_else(|| Failure::broken("no claim was patched by an earlier step"))?;
+    let growth = world.data.growth.take().ok_or_else(|| Failure::broken("no claim was patched by an earlier step"))?;
     if let Err(reason) = growth.outcome {
         if reason.trim().is_empty() {
             return Err(Failure::violated("the patch was refused without a reason"));

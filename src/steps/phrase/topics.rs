@@ -5,39 +5,72 @@ use std::path::Path;
 /// Titles, and what belongs to each: a phrase, or a file or folder below `src/steps/`. A phrase that is named does not follow its file.
 pub(super) static TOPICS: &[(&str, &[&str])] = &[
     (
-        "Starting Redis",
+        "Start",
+        &["Redis runs", "Redis {string} runs", "Redis runs with these settings", "Redis runs from the variant {string}", "the manifests"],
+    ),
+    (
+        "Data",
         &[
-            "Redis runs from the manifests",
-            "Redis runs from the variant {string}",
-            "Redis runs with these settings",
+            "clients have written {data}",
+            "clients keep writing {data}",
+            "{amount} acknowledged writes are lost",
+            "at most {duration} of acknowledged writes are lost",
+            "the outage lasts at most {duration}",
+        ],
+    ),
+    (
+        "Faults",
+        &[
+            "{victim} is {fault}",
+            "the node of {victim} is drained",
+            "the node of {victim} is lost",
+            "the fault lasts for {duration}",
+            "the fault is healed",
+            "Redis is rolled out",
+            "{string} happens to it",
+        ],
+    ),
+    (
+        "Recovery",
+        &[
+            "Redis recovers within {duration}",
+            "Redis is ready within {duration}",
+            "another Redis is master within {duration}",
+            "the master stays the same for {duration}",
+        ],
+    ),
+    ("Checks", &["checks.rs"]),
+    (
+        "Your application",
+        &[
+            "application/workloads.rs",
+            "{word} {string} is sent to the Service {string}",
+            "the command {string} is run in the workload {string}",
+            "the answer is a success",
+            "the answer contains {string}",
+        ],
+    ),
+    ("More about your application", &["application/"]),
+    (
+        "More ways to start Redis",
+        &[
             "Redis runs from the variant {string} with these settings",
-            "the manifests",
             "the manifests are applied",
             "the variant {string} is applied",
             "the manifests are applied with these settings",
-            "Redis is ready within {int} seconds",
             "clients reach Redis through a Service",
         ],
     ),
-    ("Writing data and checking what is left", &["data.rs"]),
-    ("What Redis keeps at an event", &["survival/"]),
-    ("Restarting Redis", &["faults/ending.rs", "faults/rollout.rs"]),
-    ("Your own application: requests, answers and restarts", &["application/"]),
-    ("Stopping and draining nodes", &["faults/node.rs", "faults/eviction.rs", "manifests/budget.rs", "faults/placement.rs"]),
+    ("More about data", &["data.rs"]),
+    ("Events as `verify PATH` judges them", &["survival/"]),
+    ("Rollouts, nodes and evictions", &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "manifests/budget.rs", "faults/placement.rs"]),
     (
-        "Making Redis unavailable",
-        &[
-            "Redis is away",
-            "Redis is there again",
-            "Redis takes no more writes",
-            "faults/freezing.rs",
-            "every Redis is frozen",
-            "faults/links.rs",
-        ],
+        "Probes and outages",
+        &["Redis is away", "Redis is there again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],
     ),
     ("Master, replicas and Sentinels", &["redis/sentinels.rs"]),
     ("Failover", &["faults/failover.rs"]),
-    ("Network faults between Redis and Sentinels", &["faults/quorum.rs", "faults/partition.rs"]),
+    ("Network faults between Redis and Sentinels", &["faults/partition.rs"]),
     ("The running Redis: settings, files and process", &["users are kept apart", "redis.rs"]),
     ("Memory and configuration", &["memory limits are enforced", "redis/memory.rs", "redis/settings.rs"]),
     (
@@ -62,7 +95,12 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ("Job queues", &["servers/bus.rs"]),
     ("MCP servers and their databases", &["servers.rs", "servers/tables.rs", "servers/template.rs"]),
     ("Tenants of MCP servers", &["servers/tenants/"]),
+    ("Aliases", &["aliases.rs"]),
 ];
+
+/// The first topics are the vocabulary.
+#[cfg(test)]
+pub(super) const VOCABULARY: usize = 6;
 
 /// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics where it has none.
 pub(super) fn position(expression: &str, file: &Path) -> (usize, usize) {

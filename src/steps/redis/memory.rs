@@ -91,7 +91,7 @@ async fn gone(client: &Client, endpoint: &Endpoint, key: &str, range: Range<u64>
 /// Fills Redis up to `maxmemory` and keeps writing, so that it has to choose which keys to evict.
 #[when(expr = "keys are written until more than {int} have been evicted, while half of the keys are read again and again")]
 async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     // As long as its file is rewritten, Redis counts no use of any key.
     world.command(&endpoint, &["CONFIG", "SET", "auto-aof-rewrite-percentage", "0"]).await?;
@@ -211,7 +211,7 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
 /// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one value.
 #[then("used memory stays within maxmemory and one write")]
 async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let used = figure(world, &endpoint, "used_memory").await?;
     let not_counted = figure(world, &endpoint, "mem_not_counted_for_evict").await?;
     let most = figure(world, &endpoint, "maxmemory").await?;
@@ -229,7 +229,7 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
 /// Fills Redis with streams of 10 entries and keeps writing until it has evicted enough of them.
 #[when(expr = "streams are written until more than {int} keys have been evicted")]
 async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     let per_stream = VALUE / 8;
     let batch = bound(world).await? / (per_stream as u64 * ENTRIES) / 5;
@@ -276,7 +276,7 @@ const MOST: u64 = 512 << 20;
 /// Fills Redis with values of mixed sizes. Clients then leave replies unread, up to 512 MB, until Redis is killed.
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
 async fn the_store_is_filled(world: &mut World) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     let most = bound(world).await?;
     // As many as fill the store twice: every key of the first filling makes room for one of another length.

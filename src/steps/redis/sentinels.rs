@@ -1,134 +1,102 @@
 //! Phrases about a master, its replicas and the Sentinels that watch them.
 
 use crate::{
-    steps::{
-        Failure, Step, World,
-        redis::{members::Members, told_by},
-        stage::address::NO_SENTINEL,
+    steps::{Failure, Step, World, redis::told_by, stage::obstacles::nothing_stands_for},
+    survival::{
+        run::{Goal, Run},
+        view::Monitor,
     },
-    survival::{topology::Expected, view::ProblemKind},
     target::image::Programs,
-    traffic::{Answer, Ledger, NOBODYS},
+    traffic::Ledger,
     wait::{Look, Until},
 };
 use cucumber::{given, then};
-use std::time::Duration;
+use std::{rc::Rc, time::Duration};
+
+const NO_SENTINEL: &str = "no container runs Sentinel";
 
 /// A Sentinel publishes itself every two seconds, and asks the master for its replicas every ten; each may just have done so.
 /// Source: <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
 const SEARCH: Duration = Duration::from_secs(2 * (2 + 10));
 
 impl World {
-    /// Waits until one Redis is master and all others follow it, by their own words, and each Sentinel names it and knows all of them.
-    pub(in crate::steps) async fn all_agree(&mut self) -> Step<Members> {
-        self.agree_within(self.stage.patience(), u64::eq).await
-    }
-
-    /// Waits until the pods have started and agree on one master. The Sentinels may still remember members that are gone.
-    pub(in crate::steps) async fn settled(&mut self) -> Step<Members> {
-        let down_after = Duration::from_millis(self.stage.monitor()?.down_after);
-        self.agree_within(self.stage.start_limit()? + down_after + SEARCH, u64::ge).await
-    }
-
-    /// Waits, before the first fault, until the master has the replicas that it needs for writes. Pods may be ready earlier.
-    pub(in crate::steps) async fn master_takes_writes(&mut self) -> Step {
-        if self.fault.began.is_some() || self.stage.roles()?.sentinels.is_empty() {
-            return Ok(());
+    /// What the Sentinels reported of the master before any fault. Steps about Sentinels start with this.
+    pub(in crate::steps) async fn monitor(&mut self) -> Step<Monitor> {
+        let roles = self.stage.roles()?;
+        let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
+        let run = self.run().await?;
+        if let Some(without) = run.plan.applied.left_out(&sentinel.workload, &sentinel.name) {
+            return Err(nothing_stands_for(without, "redis-sentinel"));
         }
-        let (endpoint, client) = (self.stage.endpoint(0).await?, self.client().await?);
-        let poll = || async {
-            Ok(match client.command(&endpoint, &["UNLINK", NOBODYS]).await?.answer {
-                Answer::Refused(reason) if reason.starts_with("NOREPLICAS") => Look::NotYet(reason),
-                _ => Look::Ready(()),
-            })
-        };
-        Until::within(self.stage.patience()).every(Duration::from_millis(100)).met("the master to accept writes", poll).await
-    }
-
-    /// Waits, before the first fault, until the members of a set with Sentinels know each other: a master that is lost earlier is replaced
-    /// late or by nobody, and that tells nothing of the set.
-    pub(in crate::steps) async fn have_met(&mut self) -> Step {
-        if self.fault.began.is_some() || self.stage.roles()?.sentinels.is_empty() {
-            return Ok(());
+        let before = run.observation.borrow().before.clone();
+        let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
+        match monitor {
+            Some(monitor) => Ok(monitor),
+            None => Err(self.unhealthy(&run, "no Sentinel monitors a master", before).await.pointing_to(Some(sentinel.place.clone()))),
         }
-        // One that began before its master was there takes it for lost until it answers.
-        let down_after = Duration::from_millis(self.stage.monitor()?.down_after);
-        self.agree_within(self.stage.patience() + down_after + SEARCH, u64::ge).await.map(drop)
     }
 
-    /// The same within a limit, where the number of others that a Sentinel knows compares so with the number that there are.
-    async fn agree_within(&mut self, limit: Duration, knows: fn(&u64, &u64) -> bool) -> Step<Members> {
-        let group = self.group().await?;
-        let (redis, sentinels) = (group.size(), group.sentinels());
-        let agreement = Until::within(limit).every(Duration::from_millis(250)).met(
-            "one master, whom all follow and every Sentinel names, with all of them known to each Sentinel",
-            || async {
-                let seen = group.look().await?;
-                Ok(match disagreement(&seen, redis, sentinels, knows) {
-                    None => Look::Ready(seen),
-                    Some(why) => Look::NotYet(format!("{why} ({seen})")),
-                })
-            },
-        );
-        self.stage.while_they_start(agreement).await
+    pub(in crate::steps) async fn down_after(&mut self) -> Step<Duration> {
+        Ok(Duration::from_millis(self.monitor().await?.down_after_ms))
     }
 
-    /// Waits until every replica has what the master has written so far. One that was cut off counts as linked before that.
-    async fn all_caught_up(&mut self, members: &Members) -> Step {
-        let (group, written) = (self.group().await?, members.view.masters().map(|(_, master)| master.offset).max().unwrap_or(0));
+    /// Waits until the pods have started and agree on one master. The Sentinels may still count members that are gone.
+    pub(in crate::steps) async fn agreed(&mut self) -> Step<Rc<Run>> {
+        let limit = self.stage.start_limit()? + self.down_after().await? + SEARCH;
+        let run = self.run().await?;
+        // Without a fault, the start has had that time.
+        let settling = run.await_goal(Goal::Agreed, run.has_faults().then_some(limit)).await?;
+        self.is_settled(&run, "the servers do not agree on one master", settling).await.map(|()| run)
+    }
+
+    /// The same, and each Sentinel counts exactly the members that there are.
+    async fn all_agree(&mut self) -> Step<Rc<Run>> {
+        let run = self.agreed().await?;
+        let others = |are_sentinels| (run.expected_pods(are_sentinels) as u64).saturating_sub(1);
         let poll = || async {
-            let seen = group.look().await?;
-            let caught_up = seen.view.redis().filter(|(_, redis)| redis.offset >= written).count();
-            Ok(if caught_up >= members.redis.len() { Look::Ready(()) } else { Look::NotYet(seen.to_string()) })
+            let view = run.poll().await?;
+            let wrong = view.monitors().find(|(_, monitor)| (monitor.replicas, monitor.other_sentinels) != (others(false), others(true)));
+            Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
+                Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
+            }))
         };
-        Until::within(self.stage.patience())
-            .every(Duration::from_millis(100))
-            .met(format!("the replicas to reach offset {written}"), poll)
-            .await
+        let wait = Until::within(self.stage.patience()).every(Duration::from_millis(250));
+        wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await?;
+        Ok(run)
     }
 
-    /// Holds the ledger against what each of them has, the replicas too.
-    pub(in crate::steps) async fn each_has(&mut self, members: &Members, ledger: &Ledger) -> Step {
-        self.all_caught_up(members).await?;
-        let client = self.client().await?;
-        for member in &members.redis {
-            let comparison = client.compare(ledger, &member.endpoint).await?;
-            self.data.was_compared(&comparison);
+    /// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.
+    pub(in crate::steps) async fn each_has(&mut self, run: &Run, ledger: &Ledger) -> Step {
+        let written = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
+        let poll = || async {
+            let view = run.poll().await?;
+            let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
+            Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+        };
+        let wait = Until::within(self.stage.patience()).every(Duration::from_millis(100));
+        wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
+        let all = self.every_redis().await?;
+        for redis in &all {
+            let comparison = self.trial.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
             if !comparison.is_whole() {
-                return Err(Failure::violated(format!("{} has not what clients wrote: {comparison}", member.name)));
+                return Err(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
             }
         }
-        self.stage.note(format!("each of {} Redis has all {} acknowledged writes", members.redis.len(), ledger.acknowledged()));
+        self.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
         Ok(())
     }
-}
-
-/// What keeps this many Redis and Sentinels from agreeing on one master.
-fn disagreement(seen: &Members, redis: u64, sentinels: u64, knows: fn(&u64, &u64) -> bool) -> Option<String> {
-    let answering = (seen.view.redis().count() as u64, seen.view.sentinels().count() as u64);
-    if answering != (redis, sentinels) {
-        return Some(format!("{} Redis and {} Sentinels answer", answering.0, answering.1));
-    }
-    // Other steps check these.
-    let others = [ProblemKind::NotReady, ProblemKind::RefusesWrites, ProblemKind::SentinelTilt];
-    let problem = seen.view.problems(&Expected::default()).into_iter().find(|problem| !others.contains(&problem.kind));
-    problem.map(|problem| problem.text).or_else(|| {
-        let mut monitors = seen.view.monitors();
-        let (member, monitor) =
-            monitors.find(|(_, monitor)| !knows(&monitor.replicas, &(redis - 1)) || !knows(&monitor.other_sentinels, &(sentinels - 1)))?;
-        Some(format!("the Sentinel of {} counts {} replicas and {} other Sentinels", member.pod, monitor.replicas, monitor.other_sentinels))
-    })
 }
 
 /// Waits until there is one master with this many connected replicas, and every Sentinel knows all of them.
 #[then(expr = "one Redis is master and {int} follow it")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
-    let asked = world.group().await?.size();
+    world.monitor().await?;
+    let asked = world.run().await?.expected_pods(false) as u64;
     if asked != replicas + 1 {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
         return Err(Failure::violated_at(place, format!("{asked} Redis are asked for")));
     }
-    let seen = world.settled().await?;
+    let seen = world.agreed().await?.view();
     world.stage.note(seen.to_string());
     Ok(())
 }
@@ -142,34 +110,29 @@ async fn every_sentinel_names_the_same(world: &mut World) -> Step {
 /// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
-    let (ledger, members) = (world.data.ledger(world.stage.evidence()).await?, world.all_agree().await?);
-    world.each_has(&members, &ledger).await
+    let (ledger, run) = (world.ledger().await?, world.all_agree().await?);
+    world.each_has(&run, &ledger).await
 }
 
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
 async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
-    let seen = world.group().await?.look().await?;
-    let master = seen.masters().next().ok_or_else(|| Failure::broken(format!("there is no master: {seen}")))?;
-    let keys = world.command(&master.endpoint, &["DBSIZE"]).await?;
+    let master = world.endpoint(0).await?;
+    let keys = world.command(&master, &["DBSIZE"]).await?;
     let keys = keys.as_u64().filter(|keys| *keys > 0).ok_or_else(|| Failure::broken(format!("its cache has {keys} keys")))?;
     let delay = (seconds * 1_000_000 / keys).to_string();
     // In microseconds for each key.
-    world.command(&master.endpoint, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
+    world.command(&master, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
 }
 
 /// The `quorum` of each Sentinel must be the smallest majority: 2 of 3, or 3 of 5.
 #[then("their quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
-    let place = world.stage.monitor()?.place;
-    let seen = world.all_agree().await?;
-    for (member, monitor) in seen.view.monitors() {
+    for (member, monitor) in world.all_agree().await?.view().monitors() {
         let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
         if quorum != all / 2 + 1 {
-            return Err(Failure::violated_at(
-                place,
-                format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1),
-            ));
+            let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
+            return Err(Failure::violated(seen).pointing_to(world.stage.place_of_monitor()));
         }
     }
     Ok(())
@@ -193,7 +156,7 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
 /// Reads the version of every running Redis and compares it with this one, such as `7.2`.
 #[then(expr = "every Redis has version {string} or later")]
 async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
-    let (group, id) = (world.group().await?, world.stage.redis()?.role.server.id);
+    let id = world.stage.redis()?.role.server.id;
     let image = world.stage.redis_object()?.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
     // A program of this machine may run in place of the image, with another version. One that the user chose is judged as it is.
     let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
@@ -202,7 +165,7 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
         return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
     }
     let doubt = stands_in.then(|| format!("{image} was not pulled, so its version is unknown"));
-    for member in group.redis().await? {
+    for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| told_by(info, "redis_version"));
         let version = version.ok_or_else(|| Failure::broken(format!("{} does not tell its version", member.name)))?.to_owned();

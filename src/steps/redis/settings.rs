@@ -99,9 +99,8 @@ impl World {
 
     /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
     pub(in crate::steps) async fn confirm_settings(&mut self, settings: &[(&str, &str)]) -> Step {
-        self.have_met().await?;
         let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
-        for member in self.everybody().await?.every_redis().await? {
+        for member in self.every_redis().await? {
             for (name, wanted) in settings {
                 let found = self.setting_at(&member.endpoint, name).await?.unwrap_or_else(|| "the default".into());
                 if normal(&found) != normal(wanted) {
@@ -171,7 +170,7 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
 /// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is killed before it evicts keys.
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
-    let (object, redis, endpoint) = (world.stage.redis_object()?, world.stage.redis()?, world.stage.endpoint(0).await?);
+    let (object, redis, endpoint) = (world.stage.redis_object()?, world.stage.redis()?, world.endpoint(0).await?);
     let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
     let Some(limit) = object.at(&pointer).and_then(|limit| Quantity::of(limit).ok()).map(Quantity::units) else {
         world.stage.note("the container has no memory limit");
@@ -199,7 +198,7 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
 /// Writes 1000 keys ten times over, 140 MB in all, so that the append-only file grows.
 #[when("the same keys are overwritten again and again")]
 async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
-    let (endpoint, client) = (world.stage.endpoint(0).await?, world.client().await?);
+    let (endpoint, client) = (world.endpoint(0).await?, world.client().await?);
     for _ in 0..TIMES {
         let tally = client.load(&endpoint, Load::set("aikernel_{}", 0..KEYS, VALUE)).await?;
         if tally.acknowledged < KEYS {
@@ -213,7 +212,7 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
 #[then("the append-only file is rewritten without what is gone")]
 async fn the_file_is_rewritten(world: &mut World) -> Step {
     let (endpoint, client, place) =
-        (world.stage.endpoint(0).await?, world.client().await?, world.stage.place_of_setting(&["auto-aof-rewrite-percentage"]));
+        (world.endpoint(0).await?, world.client().await?, world.stage.place_of_setting(&["auto-aof-rewrite-percentage"]));
     let written = KEYS * TIMES * VALUE as u64;
     // What is written during the first rewrite, which begins at 64 MB, may be there still: less than a second one is worth.
     let most = written * 3 / 4;

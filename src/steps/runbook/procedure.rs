@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::roles::Server,
-    steps::{Failure, Step, World, manifests::pods::lone_pod},
+    steps::{Failure, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
     target::ContainerRef,
     traffic::Endpoint,
     trust,
@@ -12,8 +12,8 @@ use cucumber::{gherkin, then, when};
 use serde_json::json;
 
 /// The flags with which `redis-cli` reaches a server from its own container.
-fn cli_flags(server: &Server) -> String {
-    let (port, tls) = server.entrance();
+fn cli_flags(server: &Server, port: u16) -> String {
+    let tls = server.entrance().1;
     let authority = tls.and(server.config.value("tls-ca-cert-file")).and_then(|path| shlex::try_quote(path).ok());
     let authority = authority.map(|path| format!(" --tls --cacert {path}"));
     format!("-p {port}{}", authority.unwrap_or_default())
@@ -23,9 +23,10 @@ fn cli_flags(server: &Server) -> String {
 #[when("the document's procedure is carried out")]
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let mut block = world.quoted_block(step)?;
-    world.have_met().await?;
-    let (redis, members) = (world.stage.redis()?, world.everybody().await?.look().await?);
-    let master = members.masters().next().ok_or_else(|| Failure::broken(format!("there is no master: {members}")))?;
+    let (redis, run) = (world.stage.redis()?, world.steady_run().await?);
+    run.poll().await?;
+    let master = Instance::of(&run, &run.master())?;
+    drop(run);
     let password = |endpoint: &Endpoint| endpoint.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default();
     let dump = format!("{}/{}", redis.role.data.dir, redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb"));
     let mut variables = vec![
@@ -36,17 +37,16 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
         ("REDIS_PASSWORD", password(&master.endpoint)),
         ("DUMP", dump),
     ];
-    let cli = |server: &Server, variable: &str| format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server));
-    block.text = block.text.replace("$REDIS_CLI", &cli(&redis.role.server, "REDIS_PASSWORD"));
+    let cli = |server: &Server, port, variable: &str| format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server, port));
+    block.text = block.text.replace("$REDIS_CLI", &cli(&redis.role.server, master.endpoint.port, "REDIS_PASSWORD"));
     if block.text.contains("$SENTINEL_") {
-        variables.push(("SENTINEL_MASTER", world.stage.monitor()?.name));
-        let roles = world.stage.roles()?;
-        let (member, sentinel) =
-            members.sentinels.first().zip(roles.sentinels.first()).ok_or_else(|| Failure::broken("no Sentinel runs"))?;
+        variables.push(("SENTINEL_MASTER", world.monitor().await?.name));
+        let (roles, sentinels) = (world.stage.roles()?, world.every_sentinel().await?);
+        let (member, sentinel) = sentinels.first().zip(roles.sentinels.first()).ok_or_else(|| Failure::broken("no Sentinel runs"))?;
         variables.push(("SENTINEL_POD", member.name.clone()));
         variables.push(("SENTINEL_CONTAINER", member.container.container.clone()));
         variables.push(("SENTINEL_PASSWORD", password(&member.endpoint)));
-        block.text = block.text.replace("$SENTINEL_CLI", &cli(&sentinel.server, "SENTINEL_PASSWORD"));
+        block.text = block.text.replace("$SENTINEL_CLI", &cli(&sentinel.server, member.endpoint.port, "SENTINEL_PASSWORD"));
     }
     world.stage.note("the procedure is the document's, with the pod names and password of these manifests");
     let variables: Vec<(&str, &str)> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
@@ -79,7 +79,7 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     if copied.code != 0 {
         return Err(Failure::broken(format!("{file} cannot be copied to {container}: {}", String::from_utf8_lossy(&copied.stderr))));
     }
-    let (client, ledger) = (world.client().await?, world.data.ledger(world.stage.evidence()).await?);
+    let (client, ledger) = (world.client().await?, world.ledger().await?);
     let loaded = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("a new Redis to load {file}"), || async {
         let reply = client.command(&endpoint, &["PING"]).await?;
         Ok(if reply.is_pong() { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })

@@ -177,7 +177,7 @@ async fn a_job_has_completed(world: &mut World) -> Step {
 /// Waits until Redis has the stream of a job that is not done.
 async fn its_stream_is_seen(world: &mut World, job: &Job) -> Step {
     let (_, base) = dispatcher(world).await?;
-    let (client, endpoint) = (world.client().await?, world.stage.endpoint(0).await?);
+    let (client, endpoint) = (world.client().await?, world.endpoint(0).await?);
     Until::within(ANSWER)
         .met::<_, Failure, _>(format!("the stream {}", job.stream), || async {
             let answer = client.command(&endpoint, &["EXISTS", &job.stream]).await?;
@@ -278,7 +278,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
         return Err(Failure::absent(supply(settings)));
     }
     let job = submitted(world)?;
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let first = world.command(&endpoint, &["PTTL", &job.stream]).await?.as_i64().unwrap_or(-2);
     let wrong = match first {
         -2 => Some(format!("there is no stream {}", job.stream)),
@@ -317,7 +317,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
 #[then("its stream is gone")]
 async fn its_stream_is_gone(world: &mut World) -> Step {
     let job = submitted(world)?;
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     match world.command(&endpoint, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),
         _ => Err(Failure::violated(format!("the job is done and the stream {} still exists", job.stream))),

@@ -29,15 +29,7 @@ const ALL_THE_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 const REPEATS: usize = 5;
 
 impl Stage {
-    /// Waits for an answer of Redis or of a Sentinel, but not once one of them ends again and again: it would never come.
-    pub(in crate::steps) async fn while_they_start<T>(&mut self, wait: impl Future<Output = Step<T>>) -> Step<T> {
-        let (redis, roles) = (self.redis()?, self.roles()?);
-        let sentinels = roles.sentinels.iter().map(|sentinel| (sentinel.server.id.workload.clone(), sentinel.server.id.name.clone()));
-        let programs = std::iter::once((redis.workload, redis.container)).chain(sentinels).collect();
-        self.while_these_start(programs, wait).await
-    }
-
-    /// The same for an answer of other programs, each given by its workload and its container.
+    /// Waits for an answer of programs, each given by its workload and its container, but not once one of them crash-loops.
     pub(in crate::steps) async fn while_these_start<T>(
         &mut self,
         programs: Vec<(ObjectKey, String)>,

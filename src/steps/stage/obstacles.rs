@@ -1,14 +1,13 @@
 //! What stands in the way of any set's Redis, read from its manifests before anything is waited for; each with its place.
 
 use crate::{
-    manifest::{Container, ManifestSet, ObjectKey, Place, Roles, Workload, json::holds},
+    manifest::{Container, ManifestSet, ObjectKey, Place, Roles, Workload},
     steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
     },
-    target::{Applied, Capability, WithoutProgram},
+    target::{Capability, WithoutProgram},
 };
-use serde_json::Value;
 
 /// Where the number of pods is written.
 pub(in crate::steps) fn replicas_place(set: &ManifestSet, redis: &Redis) -> Place {
@@ -72,14 +71,6 @@ pub(super) fn needed<'s>(set: &'s ManifestSet, redis: &Redis) -> Vec<Container<'
     containers.filter(|container| container.init || container.pointer == redis.container_pointer()).collect()
 }
 
-/// The container that was not started and that alone keeps a pod of the workload from being ready, as on a cluster.
-pub(in crate::steps) fn keeps_unready<'a>(applied: &'a Applied, workload: &ObjectKey, pod: &Value) -> Option<&'a WithoutProgram> {
-    let unready = pod["status"]["containerStatuses"].as_array()?.iter().filter(|status| status["ready"] != true);
-    let left_out: Option<Vec<_>> = unready.map(|status| applied.left_out(workload, status["name"].as_str()?)).collect();
-    // On a lost node the pod is not ready, and its containers still count as they were.
-    left_out?.first().copied().filter(|_| !holds(pod, "ContainersReady"))
-}
-
 /// The failure of a role for whose image there is no program here; `program` is what it would be called.
 pub(in crate::steps) fn nothing_stands_for(without: &WithoutProgram, program: &str) -> Failure {
     let WithoutProgram { image, reason, .. } = without;
@@ -104,7 +95,6 @@ pub(in crate::steps) fn no_program(without: &WithoutProgram, place: &Place) -> F
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn set(text: &str) -> ManifestSet {
         ManifestSet::parse(text, "redis.yaml").expect("is read")
@@ -114,24 +104,5 @@ mod tests {
     fn a_set_without_redis_says_what_it_holds() {
         let text = without_redis(&set("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: c\n"));
         assert!(text.contains("ConfigMap default/c (redis.yaml:1:1)"), "{text}");
-    }
-
-    #[rstest::rstest]
-    #[case::only_the_exporter(true, "False", true)]
-    #[case::redis_too(false, "False", false)]
-    #[case::only_its_node(true, "True", false)]
-    fn a_container_that_was_not_started_may_alone_keep_a_pod_from_being_ready(
-        #[case] redis: bool,
-        #[case] containers: &str,
-        #[case] expected: bool,
-    ) {
-        let workload = ObjectKey { kind: "Deployment".into(), namespace: "n".into(), name: "redis".into() };
-        let without = WithoutProgram { owner: workload.clone(), container: "exporter".into(), image: "exporter:1".into(), reason: None };
-        let applied = Applied { without_program: vec![without], ..Applied::default() };
-        let pod = json!({ "status": {
-            "conditions": [{ "type": "Ready", "status": "False" }, { "type": "ContainersReady", "status": containers }],
-            "containerStatuses": [{ "name": "redis", "ready": redis }, { "name": "exporter", "ready": false }],
-        }});
-        assert_eq!(keeps_unready(&applied, &workload, &pod).is_some(), expected);
     }
 }

@@ -23,6 +23,13 @@ impl Stage {
         Some(object.place_of(&format!("{}{field}", redis.container_pointer())))
     }
 
+    /// The line that makes the Sentinels monitor the master, or else their container.
+    pub(in crate::steps) fn place_of_monitor(&self) -> Option<Place> {
+        let roles = self.roles().ok()?;
+        let sentinel = roles.sentinels.first()?;
+        Some(sentinel.monitors.first().map_or(&sentinel.server.id.place, |monitor| &monitor.place).clone())
+    }
+
     /// Where the Services of Redis stand; its workload where it has none.
     pub(in crate::steps) fn place_of_service(&self) -> Option<Place> {
         self.place_around(|redis| redis.services().cloned().collect(), "/metadata/name")

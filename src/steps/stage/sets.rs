@@ -24,6 +24,7 @@ impl Stage {
     pub(in crate::steps) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let written = self.mutate(set)?;
+        let written = self.with_image_volumes(written).await?;
         let set = self.with_stand_ins(&written).await?;
         if name == "." {
             self.summarise_unrelated(&written)?;

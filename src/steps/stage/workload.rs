@@ -2,22 +2,16 @@
 
 use crate::{
     fault::key_of,
-    manifest::{
-        ManifestSet, Object, ObjectKey, Roles, Workload,
-        json::holds,
-        roles,
-        roles::{ServicePort, Volume},
-    },
+    manifest::{ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume},
     steps::{
         Failure, Step,
         stage::{
             Stage,
-            address::{in_full, in_pod},
             live::{is_ending, is_of},
         },
     },
+    survival::run::peers,
     target::{ContainerRef, Target, TargetError},
-    traffic::Endpoint,
 };
 use serde_json::Value;
 use std::time::Duration;
@@ -41,6 +35,14 @@ pub(in crate::steps) struct Redis {
     labels: Vec<(String, String)>,
 }
 
+/// Whether the Redis of a set are one master with its replicas, or the nodes of one cluster.
+fn is_one_deployment(roles: &Roles) -> bool {
+    let is_node = |redis: &&roles::Redis| redis.server.config.is_on("cluster-enabled", false);
+    let masters = roles.redis.iter().filter(|redis| !redis.replicates && !is_node(redis)).count();
+    let parts = peers(roles, &roles.redis[0]).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
+    parts == roles.redis.len() && masters + usize::from(roles.redis.iter().any(|redis| is_node(&redis))) <= 1
+}
+
 impl Redis {
     /// The only one, or the one of that number.
     ///
@@ -56,12 +58,13 @@ impl Redis {
             (Some(index), all) => all.get(index).ok_or_else(|| Failure::broken("the set has fewer Redis than when it was read"))?,
             (None, [only]) => only,
             (None, []) => return Err(Failure::absent("no container runs Redis")),
+            (None, _) if is_one_deployment(roles) => roles.redis.iter().find(|redis| !redis.replicates).unwrap_or(&roles.redis[0]),
             (None, several) => {
                 let names: Vec<String> =
                     several.iter().map(|redis| format!("{} at {}", redis.server.id.workload, redis.server.id.place)).collect();
                 // Which of them the document means is not known: none of them was tried.
                 return Err(Failure::skipped(format!(
-                    "{} containers run Redis, and the document speaks of one: {}",
+                    "{} containers run Redis, and the scenario speaks of one: {}; choose it with `Given Redis \"NAME\" runs`",
                     several.len(),
                     names.join(", ")
                 )));
@@ -94,13 +97,6 @@ impl Redis {
         }
     }
 
-    /// Why clients may look for it in the wrong place or with the wrong password; `None` where the manifests tell both.
-    pub(in crate::steps) fn unknown_address(&self) -> Option<String> {
-        let unknown = ["port", "requirepass"].iter().find_map(|name| self.role.server.config.unknown(name));
-        let roles::Unknown { why, place } = unknown.or_else(|| self.role.hidden_start.clone())?;
-        Some(format!("it did not answer, and the manifests do not tell where and to whom it does: {why} ({place})"))
-    }
-
     /// The Services that lead to it.
     pub(in crate::steps) fn services(&self) -> impl Iterator<Item = &ObjectKey> {
         self.role.server.services.iter().map(|service| &service.key)
@@ -127,18 +123,6 @@ impl Redis {
         let key = key_of(pod);
         ContainerRef { namespace: key.namespace, pod: key.name, container: self.container.clone() }
     }
-
-    /// Host and port of the Service by which clients of its own namespace reach it, with the name that certificates have where it needs one.
-    pub(in crate::steps) fn service_address(&self) -> Option<(String, u16)> {
-        let service = ServicePort::of_clients(&self.role.server.services)?;
-        let name = service.key.name.clone();
-        Some((if service.tls { in_full(&name, &service.key.namespace) } else { name }, service.port))
-    }
-
-    /// It in this very pod, with the same credentials; `None` where the pod has no address.
-    pub(in crate::steps) fn in_pod(&self, endpoint: &Endpoint, pod: &Value) -> Option<Endpoint> {
-        in_pod(endpoint, pod, self.role.server.entrance().0)
-    }
 }
 
 impl Stage {
@@ -158,6 +142,13 @@ impl Stage {
             .ok_or_else(|| Failure::broken(format!("{} is not in its set", redis.workload)))
     }
 
+    /// The passwords that any container of this one's pod is given: an init container may write the configuration.
+    pub(in crate::steps) fn passwords_in_pod(&self, id: &roles::ContainerId) -> Step<Vec<roles::Password>> {
+        let set = self.set()?;
+        let containers = set.get(&id.workload).and_then(Workload::of).into_iter().flat_map(|workload| workload.containers());
+        Ok(containers.flat_map(|container| set.passwords_of(&roles::ContainerId { pointer: container.pointer, ..id.clone() })).collect())
+    }
+
     /// Every live pod of Redis, those that are ending included.
     pub(in crate::steps) async fn redis_pods(&mut self) -> Step<Vec<Value>> {
         let redis = self.redis()?;
@@ -167,11 +158,8 @@ impl Stage {
     /// The one pod of Redis that is not ending.
     pub(in crate::steps) async fn redis_pod(&mut self) -> Step<Value> {
         let mut pods: Vec<Value> = self.redis_pods().await?.into_iter().filter(|pod| !is_ending(pod)).collect();
-        if let Some(name) = &self.spoken_of {
-            pods.retain(|pod| pod["metadata"]["name"] == name.as_str());
-        }
         pods.sort_by_key(|pod| std::cmp::Reverse(holds(pod, "Ready")));
-        pods.into_iter().next().ok_or_else(|| Failure::violated("there is no pod of Redis"))
+        pods.into_iter().next().ok_or_else(|| Failure::skipped("there is no pod of Redis"))
     }
 
     /// The container of that pod in which Redis runs.

@@ -4,14 +4,13 @@ use crate::{
     manifest::{Object, Roles},
     steps::{
         Failure, Step, World,
-        stage::obstacles::{no_program, replicas_place, without_redis},
+        stage::obstacles::{replicas_place, without_redis},
     },
     survival::{
         Event,
-        run::{Plan, Run, peers, unmet_need},
+        run::{Plan, peers, unmet_need},
     },
 };
-use std::rc::Rc;
 
 /// Each event deploys the pods again, so a larger workload would fill the machine.
 const MAX_PODS: u64 = 30;
@@ -77,33 +76,10 @@ impl World {
         let redis = self.stage.redis()?;
         self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
         self.trial.objects = objects;
-        if let Some((without, place)) = self.stage.without_program(&redis)? {
-            return Err(no_program(&without, &place));
-        }
-        self.engine().await.map(drop)
+        self.run().await.map(drop)
     }
 
-    /// The engine's run for the applied manifests, started at the first call. Fails if no master accepts writes.
-    pub(super) async fn engine(&mut self) -> Step<Rc<Run>> {
-        if let Some(run) = &self.trial.run {
-            return Ok(Rc::clone(run));
-        }
-        let plan = self.plan()?;
-        let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
-        let (missing_tool, target, client) = (self.stage.missing_tool(workloads).await?, self.stage.target().await?, self.client().await?);
-        let run = tokio::select! {
-            run = Box::pin(Run::start(plan, target, client)) => Rc::new(run?),
-            missing = missing_tool => return Err(missing?),
-        };
-        self.explain_crashes(&run).await?;
-        if !run.is_writable() {
-            self.judge(&run).await?;
-            return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
-        }
-        Ok(Rc::clone(self.trial.run.insert(run)))
-    }
-
-    pub(super) fn plan(&self) -> Step<Plan> {
+    pub(in crate::steps) fn plan(&self) -> Step<Plan> {
         Ok(Plan {
             set: self.stage.set()?,
             objects: self.trial.objects.clone(),

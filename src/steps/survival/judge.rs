@@ -1,15 +1,15 @@
 //! Passes an observation to the checker and the rules, and turns their answer into the scenario's result.
 
-use super::values;
 use crate::{
-    manifest::{Index, Workload},
-    rules::{self, Facts},
+    manifest::Workload,
+    rules,
     steps::{Failure, Step, World, stage::last_words::misses_a_tool},
     survival::{
         Event, Fate, Severity,
         check::check,
         deployment::obstacle,
         observation::{Crash, Observation},
+        result::Checked,
         run::{Plan, Run},
     },
     target::Refusal,
@@ -22,8 +22,9 @@ use crate::{
 use std::collections::BTreeMap;
 
 impl World {
-    /// Adds to the observation why containers do not start. Fails if the reason is a stand-in and not the manifests.
-    pub(super) async fn explain_crashes(&mut self, run: &Run) -> Step {
+    /// Adds to the observation why containers do not start, and returns the first reason. Fails if that is a stand-in and not the manifests.
+    pub(in crate::steps) async fn explain_crashes(&mut self, run: &Run) -> Step<Option<Failure>> {
+        let mut first = None;
         for member in run.view().members {
             let (pod, server) = (run.deployment.pod(&member), run.deployment.server(&member)?);
             let sidecar = member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
@@ -39,16 +40,19 @@ impl World {
             let log = if cause.last_words.is_empty() { String::new() } else { format!("; its log: {}", cause.last_words.join(" / ")) };
             let (text, place) = (format!("{}{log}", cause.text), failure.places().first().cloned());
             run.observation.borrow_mut().crashes.push(Crash { pod: member.pod, container: member.container, text, place });
+            first.get_or_insert(failure);
         }
-        Ok(())
+        Ok(first)
     }
 
-    /// Completes the observation and judges it. Fails with the worst findings.
-    pub(super) async fn judge(&mut self, run: &Run) -> Step {
-        let (ledger, compared) = Box::pin(run.finish()).await?;
-        self.data.record(ledger, self.stage.evidence());
-        self.data.was_compared(&compared);
+    /// Heals what lasts, waits for recovery, reads back, and checks the observation.
+    async fn finish(&mut self, run: &Run) -> Step<(Observation, Checked)> {
+        if run.has_lasting_fault() {
+            self.heal().await?;
+        }
+        let compared = Box::pin(run.finish()).await?;
         self.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
+        self.trial.compared = Some(compared);
         if run.observation.borrow().after.is_some() {
             self.explain_crashes(run).await?;
         }
@@ -58,7 +62,7 @@ impl World {
         let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
         self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
         let checked = check(&observation);
-        if let Some(reason) = checked.undecided {
+        if let Some(reason) = &checked.undecided {
             return Err(Failure::broken(reason));
         }
         if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
@@ -67,14 +71,20 @@ impl World {
         if checked.recovered == Some(true) {
             self.redis_is_back();
         }
-        let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis };
-        let mut diagnosis = rules::diagnose(&facts, &observation, &checked.symptoms);
-        if let Some(releases) = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty())
-        {
-            let addresses = values::addresses(plan, &observation, &checked.symptoms);
-            Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
-        }
-        let rules::Diagnosis { findings, causes } = diagnosis;
+        Ok((observation, checked))
+    }
+
+    /// All findings for the faults so far, warnings included.
+    pub(in crate::steps) async fn observed_findings(&mut self) -> Step<Vec<Finding>> {
+        let run = self.run().await?;
+        let (observation, checked) = self.finish(&run).await?;
+        Ok(self.diagnose(&run.plan, &observation, &checked.symptoms).await.findings)
+    }
+
+    /// Completes the observation and judges it. Fails with the worst findings.
+    pub(in crate::steps) async fn judge(&mut self, run: &Run) -> Step {
+        let (observation, checked) = self.finish(run).await?;
+        let rules::Diagnosis { findings, causes } = self.diagnose(&run.plan, &observation, &checked.symptoms).await;
         let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
         let decisive = || findings.iter().filter(|finding| finding.severity == worst);
         let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
@@ -91,7 +101,8 @@ impl World {
                 .filter(|finding| verdict.is_ok() && !is_of_another_event(&finding.events))
                 .for_each(|finding| self.stage.note(&finding.text));
             checked.down_ms.into_iter().for_each(|ms| self.stage.note(format!("clients could not write for {ms} ms")));
-            return verdict;
+            let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
+            return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
         };
         let empty = self.empty_result(event, checked.fate);
         self.trial.result = Some(Survival {
@@ -172,7 +183,7 @@ impl World {
 
 /// Moves an error to the refused object that it misses. What is written twice in its file becomes its evidence.
 fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
-    let is_unexplained = error.id == "cause-unknown";
+    let is_unexplained = rules::is_unexplained(error);
     let is_missed = |Refusal { key, .. }: &&Refusal| {
         is_unexplained || error.text.to_lowercase().contains(&format!("{} \"{}\"", key.kind.to_lowercase(), key.name))
     };
@@ -187,7 +198,7 @@ fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
 }
 
 /// Fails if a start script called a tool that the stand-in for its image lacks. It may then have chosen the wrong role.
-fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
+pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
     for server in plan.roles.servers() {
         for container in plan.set.get(&server.id.workload).and_then(Workload::of).iter().flat_map(Workload::containers) {
             let image = container.json["image"].as_str().unwrap_or_default();

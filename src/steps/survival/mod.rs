@@ -1,29 +1,40 @@
 //! Steps that drive the survival engine: deploy, write, inject an event, and judge.
 
 mod deploy;
+mod diagnose;
 mod judge;
 mod upgrade;
 mod values;
 
 use crate::{
+    evidence::Evidence,
     manifest::Object,
-    steps::{Failure, Step, World, faults::Instance},
-    survival::{self, Event, events::Destroys, run::Run},
+    steps::{Failure, Step, World},
+    survival::{self, Event, run::Run},
+    traffic::{Comparison, Ledger, Observation, json_lines},
     verdict::survival::Survival,
 };
 use cucumber::{given, then, when};
-use std::{fmt, rc::Rc, time::Duration};
+pub(super) use diagnose::unless_stalled;
+use std::{fmt, rc::Rc};
 
-const NEEDS_WRITES: &str = "this step needs: Given clients have written to it";
+const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 
 /// The engine's state in one scenario.
 #[derive(Default)]
 pub(super) struct Trial {
-    run: Option<Rc<Run>>,
+    pub(super) run: Option<Rc<Run>>,
+    /// The last fault was a whole event, from which the deployment must recover.
+    pub(super) is_after_event: bool,
+    /// The last comparison of the writes with what Redis has.
+    pub(super) compared: Option<Comparison>,
+    /// All writes, and the roles over time, once the scenario is over.
+    pub(super) ledger: Ledger,
+    pub(super) observed: Option<Observation>,
     /// What was applied last.
     objects: Vec<Object>,
     /// Why the scenario's event cannot happen, if that is clear without deploying.
-    impossible: Option<String>,
+    pub(super) impossible: Option<String>,
     result: Option<Survival>,
 }
 
@@ -34,19 +45,50 @@ impl fmt::Debug for Trial {
 }
 
 impl Trial {
-    /// Stops the clients that a scenario has left writing.
-    pub(super) async fn stop(&mut self) {
-        if let Some(run) = self.run.take()
-            && let Err(error) = run.stop_clients().await
-        {
-            tracing::debug!(%error, "the clients of a finished scenario did not stop");
+    /// Stops the clients that a scenario has left running, and keeps their records.
+    pub(super) async fn stop(&mut self, evidence: &Evidence) {
+        let Some(run) = self.run.take() else { return };
+        match run.stop_clients().await.and(run.stop_observing().await) {
+            Ok(observed) => self.observed = observed,
+            Err(error) => evidence.timeline("clients", serde_json::json!({ "error": error.to_string() })),
+        }
+        self.ledger = run.ledger(true);
+        if !self.ledger.writes.is_empty() {
+            evidence.file("ledger.jsonl", self.ledger.to_json_lines());
+        }
+        if let Some(observed) = &self.observed {
+            evidence.file("members.jsonl", json_lines(&observed.spans));
+            evidence.file("sentinels.jsonl", json_lines(&observed.published));
         }
     }
+}
 
-    /// The run, if it has had an event. Fails unless the deployment has recovered from it.
-    pub(super) async fn recovered(&self) -> Step<Option<Rc<Run>>> {
-        let Some(run) = self.run.clone().filter(|run| run.observation.borrow().event.is_some()) else { return Ok(None) };
-        run.recovery_error().await?.map_or(Ok(Some(run)), |error| Err(Failure::violated(error)))
+impl World {
+    /// The run. After an event, fails unless the deployment has recovered from it.
+    pub(super) async fn recovered_run(&mut self) -> Step<Rc<Run>> {
+        let run = self.run().await?;
+        if self.trial.is_after_event
+            && let Some(symptom) = run.recovery_error().await?
+        {
+            return Err(self.with_findings(&run, Failure::violated(&symptom.text), vec![symptom]).await);
+        }
+        Ok(run)
+    }
+
+    pub(super) async fn inject_event(&mut self, event: Event) -> Step {
+        let run = self.recovered_run().await?;
+        if event == Event::Upgrade {
+            self.prepare_upgrade(&run).await?;
+        }
+        run.inject(event).await?;
+        let run = self.follow(run);
+        self.record_faults(&run);
+        self.trial.is_after_event = true;
+        // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
+        match &run.observation.borrow().skipped {
+            Some(reason) if self.stage.case.event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -66,45 +108,11 @@ async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
     world.deploy_needed().await
 }
 
-/// Writes 300 strings and stream entries to each master and records them. Works with any manifests.
-#[given("clients have written to it")]
-async fn clients_have_written(world: &mut World) -> Step {
-    if world.trial.impossible.is_none() {
-        world.trial.recovered().await?;
-        let ledger = world.engine().await?.write().await?;
-        world.data.record(ledger, world.stage.evidence());
-    }
-    Ok(())
-}
-
 /// Injects an event, such as `pod-deleted` or `failover`, while a client writes. `verify --help` lists all events.
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    if world.trial.impossible.is_some() {
-        return Ok(());
-    }
-    world.trial.recovered().await?;
-    let run = world.engine().await?;
-    if event.spec().destroys == Destroys::Container && !event.is_on_request() {
-        world.fault.ended = run.victims().first().map(|victim| Instance::of(&run.deployment.pod(victim).json, &victim.container));
-    }
-    let earlier = run.observation.borrow().faults.len();
-    if event == Event::Upgrade {
-        world.prepare_upgrade(&run).await?;
-    }
-    run.inject(event).await?;
-    let run = world.follow(run);
-    let observation = run.observation.borrow();
-    for fault in &observation.faults[earlier..] {
-        world.a_fault_began(&fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
-        world.fault.outlived_its_grace |= fault.outlived_grace;
-    }
-    // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
-    match &observation.skipped {
-        Some(reason) if world.stage.case.event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
-        _ => Ok(()),
-    }
+    if world.trial.impossible.is_some() { Ok(()) } else { world.inject_event(event).await }
 }
 
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data. After an event, Redis must also recover.
@@ -114,23 +122,15 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
         return Ok(());
     }
     let run = world.trial.run.clone().ok_or_else(|| Failure::broken(NEEDS_WRITES))?;
-    let by_engine = run.observation.borrow().event;
-    let written: usize = run.observation.borrow().shards.iter().map(|shard| shard.acknowledged).sum();
-    if written == 0 {
+    if run.observation.borrow().shards.iter().all(|shard| shard.acknowledged == 0) {
         return Err(Failure::broken(NEEDS_WRITES));
     }
-    if by_engine.is_none() || world.data.has_more_than(written) {
-        let event = by_engine.or(world.fault.end).ok_or_else(|| Failure::broken("no earlier step ended Redis"))?;
-        let (_, comparison) = world.comparison().await?;
-        match run.observation.borrow().shards[0].persistence.promise(event) {
-            _ if comparison.is_whole() => world.stage.note(format!("keeps: {comparison}")),
-            Some(promise) => {
-                return Err(Failure::violated(format!("{promise}, and yet: {comparison}")).pointing_to(world.stage.place_of_data()));
-            }
-            None => world.stage.note(format!("loses, as the manifests promise nothing here: {comparison}")),
-        }
+    if run.observation.borrow().event.is_none() {
+        return Err(Failure::broken("no earlier step ended Redis"));
     }
-    if by_engine.is_some() { world.judge(&run).await } else { Ok(()) }
+    drop(run);
+    let run = world.run().await?;
+    world.judge(&run).await
 }
 
 /// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
@@ -142,14 +142,13 @@ async fn no_write_is_lost(world: &mut World) -> Step {
         world.judge(&run).await?;
     }
     let checked = survival::check::check(&run.observation.borrow());
-    match checked.in_flight.filter(|writes| writes.lost > 0) {
+    let seen = match checked.in_flight.filter(|writes| writes.lost > 0) {
         Some(writes) => {
             let allowed = writes.allowed_by.map(|setting| format!(", as {setting} allows")).unwrap_or_default();
-            Err(Failure::violated(format!("the last {} acknowledged writes are lost ({} ms){allowed}", writes.lost, writes.lost_ms)))
+            format!("the last {} acknowledged writes are lost ({} ms){allowed}", writes.lost, writes.lost_ms)
         }
-        None if checked.lost > 0 => {
-            Err(Failure::violated(format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged)))
-        }
-        None => Ok(()),
-    }
+        None if checked.lost > 0 => format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged),
+        None => return Ok(()),
+    };
+    Err(world.lost(&run, seen).await)
 }

@@ -35,13 +35,14 @@ impl World {
     /// What was seen over time, where something was broken.
     #[must_use]
     pub fn history(&self) -> Option<History> {
-        let ((events, limit), (ledger, compared)) = (self.fault.told(), self.data.written());
-        Seen { clock: self.stage.evidence().clock(), events, limit, ledger, compared, observed: self.fault.observed() }.history()
+        let (events, limit, trial) = (&self.fault.events, self.fault.limit.as_ref(), &self.trial);
+        let (ledger, compared, observed) = (&trial.ledger, trial.compared.as_ref(), trial.observed.as_ref());
+        Seen { clock: self.stage.evidence().clock(), events, limit, ledger, compared, observed }.history()
     }
 
     /// When each fault began, by the clock of agents.
     pub(in crate::steps) fn faults_unix_ns(&self) -> Vec<u64> {
-        faults_unix_ns(self.fault.told().0, &self.stage.evidence().clock())
+        faults_unix_ns(&self.fault.events, &self.stage.evidence().clock())
     }
 }
 

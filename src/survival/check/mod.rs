@@ -66,7 +66,7 @@ pub(crate) fn check(observation: &Observation) -> Checked {
 }
 
 impl SymptomKind {
-    fn depends_on_time(&self) -> bool {
+    pub(crate) fn depends_on_time(&self) -> bool {
         match self {
             Self::Unhealthy(problem) | Self::NotRecovered(problem) => problem.kind >= ProblemKind::NotReady,
             Self::LostInFlight { .. } | Self::NotPromoted { .. } => true,
@@ -266,7 +266,7 @@ impl Observation {
     fn sentinel_without_majority(&self, fault: &Fault) -> Option<String> {
         let (view, deployed) = (&fault.election.as_ref()?.view, self.before.view.sentinels().count() as u64);
         let is_lost = |pod: &String| fault.pods.contains(pod) && !view.sentinels().any(|(member, _)| member.pod == *pod);
-        let before = self.views.iter().rfind(|view| view.at_ms <= fault.at_ms)?;
+        let before = self.view_before(fault)?;
         let left = before.sentinels().filter(|(member, _)| !is_lost(&member.pod)).count() as u64;
         let (member, _) = view.monitors().find(|(_, monitor)| monitor.other_sentinels >= deployed && monitor.votes_needed() > left)?;
         Some(member.pod.clone())
@@ -275,7 +275,7 @@ impl Observation {
     /// What became of the master at this fault; `None` if it stayed master and no other was awaited.
     fn failover(&self, index: usize) -> Option<Failover> {
         let (fault, window) = (&self.faults[index], self.window(index));
-        let before = self.views.iter().rfind(|view| view.at_ms <= fault.at_ms)?;
+        let before = self.view_before(fault)?;
         let end = self.views.iter().chain(self.after.as_ref().map(|after| &after.view)).rfind(|view| view.at_ms <= window.end)?;
         let (old, _) = before.masters().find(|(member, _)| member.pod == fault.master)?;
         let successor =

@@ -54,6 +54,19 @@ impl Observation {
         })
     }
 
+    /// How many writes from before the faults are lost, and the longest that one fault lost of the later ones.
+    pub(crate) fn loss(&self) -> (usize, u64) {
+        let of_shard = |shard| {
+            let mut spans = std::collections::BTreeMap::new();
+            for (fault, lost) in self.losses(shard) {
+                spans.entry(fault).or_insert(lost.from_ms..lost.until_ms).end = lost.until_ms;
+            }
+            spans.into_values().map(|span| (span.end - span.start).max(1)).max()
+        };
+        let earlier = self.shards.iter().flat_map(|shard| &shard.read_back).map(|read| read.lost).sum();
+        (earlier, self.shards.iter().filter_map(of_shard).max().unwrap_or(0))
+    }
+
     /// Whether the loss may come from two Redis that had the same data open.
     fn overlaps(&self, event: Event, fault: usize) -> bool {
         let is_replaced_at_once = self.workload.starts_with("Deployment ") && event.spec().destroys == Destroys::Pod;

@@ -1,9 +1,9 @@
 //! The event `all-pods-deleted`.
 
 use super::{Destroys, Needs, Spec};
-use crate::{
-    fault::Deletion,
-    survival::{Result, run::Run},
+use crate::survival::{
+    Result,
+    run::{FaultKind, Run},
 };
 
 pub(super) const SPEC: Spec = Spec {
@@ -18,7 +18,5 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let members = run.view().members;
-    run.begin_fault(&members, "is deleted");
-    run.delete(&members, Deletion::InOrder).await
+    run.inject_fault(FaultKind::Delete, &run.view().members).await
 }

@@ -1,7 +1,10 @@
 //! The event `container-killed`.
 
 use super::{Destroys, Needs, Spec};
-use crate::survival::{Result, run::Run};
+use crate::survival::{
+    Result,
+    run::{FaultKind, Run},
+};
 
 pub(super) const SPEC: Spec = Spec {
     name: "container-killed",
@@ -15,7 +18,5 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let victims = run.victims();
-    run.begin_fault(&victims, "is killed");
-    run.kill(&victims).await
+    run.inject_fault(FaultKind::Kill, &run.victims()).await
 }

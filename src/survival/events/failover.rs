@@ -5,7 +5,7 @@ use crate::{
     fault::{self, Deletion},
     survival::{
         Result,
-        run::Run,
+        run::{FaultKind, Run},
         view::{Member, Topology, View},
     },
     target::{Capability, TargetError},
@@ -34,18 +34,11 @@ async fn inject(run: &Run) -> Result {
         return Ok(());
     }
     let master = run.master();
-    let container = run.deployment.container(&master);
-    run.begin_fault(std::slice::from_ref(&master), "is frozen");
-    fault::freeze(run.target(), &container).await?;
+    run.inject_fault(FaultKind::Freeze, std::slice::from_ref(&master)).await?;
     if run.await_election(&master).await? {
         run.await_clients().await?;
     }
-    // A liveness probe may have replaced the frozen process.
-    match run.target().is_frozen(&container).await {
-        Ok(true) => Ok(run.target().thaw(&container).await?),
-        Ok(false) | Err(TargetError::Missing(_)) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
+    run.heal().await
 }
 
 /// Stops the master's pod and lets it be replaced only after the election. Returns whether a replica took over.
@@ -87,9 +80,7 @@ async fn replace_replica(run: &Run) -> Result<bool> {
     if !was_master_again || view.topology() != Topology::Sentinel || restarts_in_place(run, replica)? {
         return Ok(true);
     }
-    let pod = pod_of(run, replica);
-    run.begin_fault(&pod, "is deleted");
-    run.delete(&pod, Deletion::InOrder).await?;
+    run.inject_fault(FaultKind::Delete, &pod_of(run, replica)).await?;
     run.recover(0).await
 }
 

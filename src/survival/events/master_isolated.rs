@@ -3,10 +3,9 @@
 use super::{Destroys, Needs, Spec};
 use crate::{
     survival::{Error, Result, run::Run, view::View},
-    target::{Capability, Link, Loss},
+    target::{Capability, Loss},
     wait::Poll,
 };
-use std::collections::BTreeSet;
 
 pub(super) const SPEC: Spec = Spec {
     name: "master-isolated",
@@ -22,15 +21,12 @@ pub(super) const SPEC: Spec = Spec {
 async fn inject(run: &Run) -> Result {
     run.target().capability(Capability::Partition).await?;
     let (master, before) = (run.master(), run.view());
-    let peers: BTreeSet<_> =
-        before.members.iter().filter(|member| member.uid != master.uid).map(|member| run.deployment.key(member)).collect();
-    let links: Vec<Link> = peers.iter().flat_map(|peer| Link::both(&run.deployment.key(&master), peer)).collect();
-    if links.is_empty() {
+    let Some((_, links)) = run.links_to_peers(&master) else {
         run.skip(format!("all servers run in the pod {}", master.pod));
         return Ok(());
-    }
+    };
     run.begin_fault(std::slice::from_ref(&master), "is isolated");
-    run.during(run.target().cut(&links, Loss::Every)).await?;
+    run.cut(std::slice::from_ref(&master), links, Loss::Every, None).await?;
     // A client keeps writing, so a replica that hears nothing for two seconds is cut off.
     let is_noticed = |view: &View| {
         let mut replicas = view.redis().filter(|(member, _)| before.replicas_of(&master).any(|(replica, _)| replica.uid == member.uid));
@@ -48,5 +44,5 @@ async fn inject(run: &Run) -> Result {
     if run.timeouts.detection > 0 {
         run.await_election(&master).await?;
     }
-    run.during(run.target().heal(&links)).await
+    run.heal().await
 }

@@ -2,10 +2,12 @@
 
 use super::{Destroys, Needs, Spec};
 use crate::{
-    fault::{self, FaultError},
-    survival::{Error, Result, run::Run},
+    fault::FaultError,
+    survival::{
+        Error, Result,
+        run::{FaultKind, Run},
+    },
 };
-use std::time::Duration;
 
 pub(super) const SPEC: Spec = Spec {
     name: "node-drained",
@@ -19,10 +21,7 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    // A disruption budget lets the next pod go once another one is ready. A single pod has no other to wait for.
-    let limit = if run.view().members.len() == 1 { Duration::from_secs(10) } else { fault::DRAIN };
-    let node = run.begin_node_fault("is drained").await?;
-    match run.during(fault::drain_node(run.target(), &node, limit)).await {
+    match run.inject_fault(FaultKind::DrainNode, &run.victims()).await {
         Err(Error::Fault(error)) => match *error {
             FaultError::Kept(reason) => run.skip(format!("its node cannot be drained: {reason}")),
             other => return Err(other.into()),
@@ -33,5 +32,5 @@ async fn inject(run: &Run) -> Result {
         }
         Ok(()) => run.await_rescheduling().await?,
     }
-    Ok(fault::uncordon_node(run.target(), &node).await?)
+    run.heal().await
 }

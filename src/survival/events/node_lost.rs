@@ -2,8 +2,11 @@
 
 use super::{Destroys, Needs, Spec};
 use crate::{
-    fault::{self, NODE_MONITOR},
-    survival::{Result, run::Run},
+    fault,
+    survival::{
+        Result,
+        run::{FaultKind, Run},
+    },
 };
 
 pub(super) const SPEC: Spec = Spec {
@@ -18,10 +21,9 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let node = run.begin_node_fault("is lost").await?;
-    let namespace = &run.plan.redis.server.id.workload.namespace;
-    run.during(fault::lose_node(run.target(), &node, NODE_MONITOR)).await?;
-    run.during(fault::remove_pods_of_lost_node(run.target(), &node, namespace, run.plan.start_timeout)).await?;
+    let (victims, namespace) = (run.victims(), &run.plan.redis.server.id.workload.namespace);
+    run.inject_fault(FaultKind::LoseNode, &victims).await?;
+    run.during(fault::remove_pods_of_lost_node(run.target(), &victims[0].node, namespace, run.plan.start_timeout)).await?;
     run.await_rescheduling().await?;
-    run.during(fault::return_node(run.target(), &node, NODE_MONITOR)).await
+    run.heal().await
 }

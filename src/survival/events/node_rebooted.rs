@@ -2,8 +2,11 @@
 
 use super::{Destroys, Needs, Spec};
 use crate::{
-    fault::{self, NODE_MONITOR},
-    survival::{Result, run::Run},
+    fault,
+    survival::{
+        Result,
+        run::{Run, Victim},
+    },
 };
 
 pub(super) const SPEC: Spec = Spec {
@@ -24,7 +27,9 @@ const REBOOT_MS: u64 = 60_000;
 
 async fn inject(run: &Run) -> Result {
     let (master, before) = (run.master(), run.view());
-    let node = run.begin_node_fault("is rebooted").await?;
+    fault::can_break_nodes(run.target()).await?;
+    let victim = run.choose(Victim::Redis).await?.remove(0);
+    let node = victim.node.clone();
     for member in before.members.iter().filter(|member| member.node == node) {
         let mut tolerations = run.deployment.pod(member).typed.spec.as_ref().and_then(|spec| spec.tolerations.clone()).unwrap_or_default();
         for seconds in tolerations.iter_mut().filter_map(|toleration| toleration.toleration_seconds.as_mut()) {
@@ -32,12 +37,12 @@ async fn inject(run: &Run) -> Result {
         }
         run.target().patch(&run.deployment.key(member), &serde_json::json!({ "spec": { "tolerations": tolerations } })).await?;
     }
-    run.during(fault::lose_node(run.target(), &node, NODE_MONITOR)).await?;
+    run.stop_node(&victim, "is rebooted").await?;
     let has_successor = master.node == node && before.replicas_of(&master).any(|(replica, _)| replica.node != node);
     if has_successor && run.can_fail_over() && run.timeouts.detection <= REBOOT_MS {
         run.await_election(&master).await?;
         // The node returns by itself, so the outage has an end that can be measured.
         run.update_fault(|fault| fault.waits = false);
     }
-    run.during(fault::return_node(run.target(), &node, NODE_MONITOR)).await
+    run.heal().await
 }

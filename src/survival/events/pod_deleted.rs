@@ -1,9 +1,9 @@
 //! The event `pod-deleted`.
 
 use super::{Destroys, Needs, Spec};
-use crate::{
-    fault::Deletion,
-    survival::{Result, run::Run},
+use crate::survival::{
+    Result,
+    run::{FaultKind, Run},
 };
 
 pub(super) const SPEC: Spec = Spec {
@@ -18,7 +18,5 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let victims = run.victims();
-    run.begin_fault(&victims, "is deleted");
-    run.delete(&victims, Deletion::InOrder).await
+    run.inject_fault(FaultKind::Delete, &run.victims()).await
 }

@@ -1,9 +1,9 @@
 //! The event `pod-force-deleted`.
 
 use super::{Destroys, Needs, Spec};
-use crate::{
-    fault::Deletion,
-    survival::{Result, run::Run},
+use crate::survival::{
+    Result,
+    run::{FaultKind, Run},
 };
 
 pub(super) const SPEC: Spec = Spec {
@@ -18,7 +18,5 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let victims = run.victims();
-    run.begin_fault(&victims, "is deleted by force");
-    run.delete(&victims, Deletion::ByForce).await
+    run.inject_fault(FaultKind::ForceDelete, &run.victims()).await
 }

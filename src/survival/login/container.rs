@@ -35,7 +35,7 @@ pub(super) async fn files(target: &dyn Target, container: &ContainerRef, paths: 
 }
 
 /// The port of the container's server, from its process title; `None` if none runs.
-pub(crate) async fn listening_port(target: &dyn Target, container: &ContainerRef, is_sentinel: bool) -> Option<u16> {
+pub(super) async fn listening_port(target: &dyn Target, container: &ContainerRef, is_sentinel: bool) -> Option<u16> {
     output(target, container, PRINT_TITLES, &[]).await.lines().find_map(|title| port_in(title, is_sentinel))
 }
 

@@ -1,6 +1,6 @@
 //! One client per shard that writes before, during and after the event.
 
-use super::{Run, route::Route};
+use super::{Run, route::Route, shards::LiveShard};
 use crate::{
     survival::{
         Error, Result,
@@ -9,18 +9,39 @@ use crate::{
         observation::{WriteOutcome, Writes},
         view::{Member, Problem, ProblemKind, View},
     },
-    traffic::{Endpoint, Fate, Ledger, Place, TrafficError, Workload, Write, Writing},
+    traffic::{Endpoint, Fate, Kind, Ledger, Place, TrafficError, Workload, Write, Writing},
 };
 use std::{
     collections::BTreeSet,
     time::{Duration, SystemTime},
 };
-use tokio::task::JoinHandle;
+use tokio::{sync::watch, task::JoinHandle};
 
 /// Writes per second. An outage is measured to 20 ms.
 const RATE: f64 = 50.0;
-/// Part of every key that these clients write.
-pub(super) const KEYS: &str = "in-flight-";
+/// Writes per second of the clients that a scenario starts, over four connections.
+const SCENARIO_RATE: f64 = 200.0;
+
+/// What clients write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Data {
+    pub(crate) kind: Kind,
+    /// Databases, each with the start of its keys. Without any, the run chooses keys in database 0.
+    pub(crate) keys: &'static [(u32, &'static str)],
+}
+
+impl Data {
+    pub(crate) const KEYS: Self = Self { kind: Kind::Strings, keys: &[] };
+    pub(crate) const MIXED: Self = Self { kind: Kind::Mixed, keys: &[] };
+
+    /// `infix` keeps the keys of several clients apart.
+    pub(super) fn workload(self, shard: &LiveShard, infix: &str) -> Workload {
+        let prefix = if shard.is_restricted || self.keys.is_empty() { shard.prefix.as_str() } else { "" };
+        let keys = if self.keys.is_empty() { &[(0, "")] } else { self.keys };
+        let places = keys.iter().map(|(database, start)| Place::new(*database, format!("{prefix}{start}{infix}{{}}"))).collect();
+        Workload { places, kind: self.kind, ..Workload::default() }
+    }
+}
 
 /// A client without a stable address to connect to is replaced when pods get new ones.
 #[derive(Default)]
@@ -80,31 +101,64 @@ impl Run {
         Err(Error::Undecided(format!("clients cannot write before the event: {}", self.view())))
     }
 
-    /// Stops the clients and returns the writes to each shard.
-    pub(crate) async fn stop_clients(&self) -> Result<Vec<Ledger>> {
+    /// Starts clients that write this until their writes are read back.
+    pub(crate) async fn keep_writing(&self, data: Data) -> Result {
+        self.stop_clients().await?;
+        self.chosen.set(Some(data));
+        self.start_clients().await
+    }
+
+    /// Whether a scenario has started clients, and not only an event.
+    pub(crate) fn has_own_clients(&self) -> bool {
+        self.chosen.get().is_some()
+    }
+
+    /// What has become of the writes of the first shard's client, while it writes.
+    pub(crate) fn write_progress(&self) -> Option<watch::Receiver<crate::traffic::Progress>> {
+        self.shards.borrow().first()?.writer.current.as_ref().map(|(_, writing)| writing.progress())
+    }
+
+    /// Stops the clients. Each shard keeps their writes.
+    pub(crate) async fn stop_clients(&self) -> Result {
         self.route.take();
         let writers: Vec<Writer> = self.shards.borrow_mut().iter_mut().map(|shard| std::mem::take(&mut shard.writer)).collect();
-        futures::future::try_join_all(writers.into_iter().map(Writer::stop)).await
+        let ledgers = futures::future::try_join_all(writers.into_iter().map(Writer::stop)).await?;
+        self.shards.borrow_mut().iter_mut().zip(ledgers).for_each(|(shard, ledger)| shard.during.extend(ledger));
+        Ok(())
+    }
+
+    /// The writes made before the faults and, if wanted, those of the clients that have stopped. In order.
+    pub(crate) fn ledger(&self, with_clients: bool) -> Ledger {
+        let mut all = Ledger::default();
+        for shard in self.shards.borrow().iter() {
+            all.extend(shard.before.clone());
+            all.extend(if with_clients { shard.during.clone() } else { Ledger::default() });
+        }
+        all.writes.sort_by_key(|write| write.sent_unix_ns);
+        all
     }
 
     /// Gives each client the address that its route has in this view.
     pub(super) async fn point_clients(&self, view: &View) -> Result {
-        self.masters(view);
         let count = self.shards.borrow().len();
         for index in 0..count {
-            let (endpoint, prefix) = {
+            let endpoint = {
                 let shard = &mut self.shards.borrow_mut()[index];
                 let last = shard.writer.current.as_ref().and_then(|(_, writing)| writing.last());
                 if last.as_ref() != shard.writer.seen.as_ref().map(|(_, write)| write) {
                     shard.writer.seen = last.map(|write| (view.at_ms, write));
                 }
                 let current = shard.writer.current.as_ref().map(|(endpoint, _)| endpoint);
-                (self.address(shard, view)?.filter(|endpoint| Some(endpoint) != current), shard.prefix.clone())
+                self.address(shard, view)?.filter(|endpoint| Some(endpoint) != current)
             };
             if let Some(endpoint) = endpoint {
-                let keys = format!("{prefix}{KEYS}{}:{{}}", self.writers.replace(self.writers.get() + 1));
-                let workload = Workload { places: vec![Place::new(0, keys)], writers: 1, limits: LIMITS, ..Workload::default() };
-                let writing = self.deployment.client.write(&endpoint, workload.per_second(RATE)).await?;
+                let infix = format!("in-flight-{}:", self.writers.replace(self.writers.get() + 1));
+                let workload = match self.chosen.get() {
+                    Some(data) => data.workload(&self.shards.borrow()[index], &infix).per_second(SCENARIO_RATE),
+                    None => Workload { writers: 1, limits: LIMITS, ..Data::KEYS.workload(&self.shards.borrow()[index], &infix) }
+                        .per_second(RATE),
+                };
+                let writing = self.deployment.client.write(&endpoint, workload).await?;
                 self.shards.borrow_mut()[index].writer.replace(Some((endpoint, writing)));
             }
         }

@@ -5,7 +5,7 @@ use crate::{
     fault::{self, Deletion},
     manifest::Object,
     survival::{
-        Error, Result,
+        Result,
         observation::{Election, Fault},
         view::{Member, State, Topology},
     },
@@ -13,13 +13,16 @@ use crate::{
     wait::Poll,
 };
 use futures::future::try_join_all;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
 const TILT_MS: u64 = 90_000;
 
 impl Run {
-    pub(in crate::survival) fn target(&self) -> &dyn Target {
+    pub(crate) fn target(&self) -> &dyn Target {
         self.deployment.target.as_ref()
     }
 
@@ -46,39 +49,32 @@ impl Run {
     }
 
     /// Records that a fault hits these members from now on. `verb` continues the name of a pod.
-    pub(in crate::survival) fn begin_fault(&self, members: &[Member], verb: &str) {
+    pub(crate) fn begin_fault(&self, members: &[Member], verb: &str) {
         let pods: Vec<String> = members.iter().map(|member| member.pod.clone()).collect::<BTreeSet<_>>().into_iter().collect();
         let what = if let [pod] = &pods[..] { format!("{pod} {verb}") } else { format!("each of {} pods {verb}", pods.len()) };
         let fault = Fault { at_ms: self.deployment.now_ms(), what, pods, master: self.master().pod, ..Fault::default() };
+        self.effective.set(Some(Instant::now()));
         let mut observation = self.observation.borrow_mut();
         observation.views.push(self.view());
         observation.faults.push(fault);
     }
 
-    /// Records a fault of the first victim's node, and returns the node.
-    pub(in crate::survival) async fn begin_node_fault(&self, verb: &str) -> Result<String> {
-        fault::can_break_nodes(self.target()).await?;
-        let node = self.victims().into_iter().next().ok_or_else(|| Error::Undecided(format!("no pod answers: {}", self.view())))?.node;
-        let members: Vec<Member> = self.view().members.into_iter().filter(|member| member.node == node).collect();
-        self.begin_fault(&members, verb);
-        self.update_fault(|fault| fault.what = format!("the node of {} {verb}", fault.pods.join(" and ")));
-        Ok(node)
-    }
-
     /// Reads or changes the record of the latest fault.
-    pub(in crate::survival) fn update_fault<T: Default>(&self, update: impl FnOnce(&mut Fault) -> T) -> T {
+    pub(crate) fn update_fault<T: Default>(&self, update: impl FnOnce(&mut Fault) -> T) -> T {
         self.observation.borrow_mut().faults.last_mut().map(update).unwrap_or_default()
     }
 
     pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
         let containers: BTreeSet<_> = members.iter().map(|member| self.deployment.container(member)).collect();
         let kills = containers.iter().map(|container| fault::kill_container(self.target(), container, Kill::Kill));
-        self.during(try_join_all(kills)).await.map(drop)
+        self.during(try_join_all(kills)).await?;
+        self.deployment.ended.borrow_mut().extend_from_slice(members);
+        Ok(())
     }
 
     pub(in crate::survival) async fn delete(&self, members: &[Member], how: Deletion) -> Result {
         let pods: BTreeMap<_, _> = members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
-        let began = std::time::Instant::now();
+        let began = Instant::now();
         let workloads: BTreeSet<_> =
             members.iter().map(|member| Ok(&self.deployment.server(member)?.role.id.workload)).collect::<Result<_>>()?;
         if how == Deletion::InOrder && workloads.iter().all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose)) {
@@ -144,7 +140,7 @@ impl Run {
     /// Waits while a node is away, until its pods run elsewhere or cannot. If the master cannot, waits for an election.
     pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
         let fault = self.update_fault(|fault| fault.clone());
-        let before = self.observation.borrow().views.iter().rfind(|view| view.at_ms <= fault.at_ms).cloned().unwrap_or_default();
+        let before = self.observation.borrow().view_before(&fault).cloned().unwrap_or_default();
         let own = &self.deployment.servers[0];
         let (old, mut progress) = (before.members.iter().filter(|member| own.runs(member)), self.progress());
         let running = old.clone().filter(|member| !member.node.is_empty()).count();

@@ -8,40 +8,45 @@ mod faults;
 mod fill;
 mod group;
 mod info;
+mod inject;
 mod logs;
 mod probes;
 mod rollout;
 mod route;
+mod scenario;
 mod shards;
 mod stall;
 mod upgrade;
 
-use self::{logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
+use self::{inject::Lasting, logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
 use super::{
     Error, Event, Result,
-    check::{STALLED, check},
+    check::check,
     deadline::{Progress, Timeouts},
     deployment::{Deployment, UNSCHEDULED},
     events::Needs,
     observation::{Observation, Settling},
-    result::{Severity, SymptomKind},
+    result::{Severity, Symptom, SymptomKind},
     topology::Expected,
-    view::{Problem, ProblemKind, State, Topology, View},
+    view::{Member, Problem, ProblemKind, State, Topology, View},
 };
 use crate::{
     config::Config,
     manifest::{ManifestSet, Object, Roles, roles},
     redact::Redactor,
     target::{Applied, Target},
-    traffic::{Client, Comparison, Ledger},
+    traffic::{self, Client, Comparison, Observing},
     wait::{self, Poll},
 };
+pub(crate) use clients::Data;
 pub(super) use fill::{Filled, Save};
 pub(crate) use group::{peers, unmet_need};
+pub(crate) use inject::{FaultKind, Victim, ping_from};
+pub(crate) use scenario::Goal;
 use std::{
     cell::{Cell, RefCell},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 /// With a disk this slow, `appendfsync everysec` loses more than it should.
@@ -77,6 +82,14 @@ pub(crate) struct Run {
     expected: Expected,
     shards: RefCell<Vec<LiveShard>>,
     route: RefCell<Option<Route>>,
+    /// What the clients write, if a scenario has started them. Otherwise an event starts its own.
+    chosen: Cell<Option<Data>>,
+    /// The faults that are not healed, each with its victims.
+    lasting: RefCell<Vec<(Vec<Member>, Lasting)>>,
+    /// When the latest fault took effect.
+    pub(crate) effective: Cell<Option<Instant>>,
+    observing: RefCell<Option<Observing>>,
+    observed: RefCell<Option<traffic::Observation>>,
     latest: RefCell<View>,
     /// Numbers the writers, so that each has keys of its own.
     writers: Cell<usize>,
@@ -101,6 +114,11 @@ impl Run {
             expected: Expected::default(),
             shards: RefCell::default(),
             route: RefCell::default(),
+            chosen: Cell::default(),
+            lasting: RefCell::default(),
+            effective: Cell::default(),
+            observing: RefCell::default(),
+            observed: RefCell::default(),
             latest: RefCell::default(),
             writers: Cell::default(),
             batches: Cell::default(),
@@ -110,12 +128,22 @@ impl Run {
         }
     }
 
-    /// Waits until the deployment is healthy or cannot become so, and finds its topology.
-    pub(crate) async fn start(plan: Plan, target: Arc<dyn Target>, client: Arc<Client>) -> Result<Self> {
+    /// Waits until the deployment is healthy or cannot become so, and finds its topology. `limit` is for its pods.
+    pub(crate) async fn start(plan: Plan, target: Arc<dyn Target>, client: Arc<Client>, limit: Option<Duration>) -> Result<Self> {
         let deployment = Deployment::new(target, client, group::servers(&plan));
         let mut run = Self::new(plan, deployment);
-        let mut progress = Progress::at_start(&run.timeouts);
+        let mut progress = Progress::at_start(&run.timeouts).within(limit);
         run.expect_pods().await?;
+        if progress.limit_ms.is_some() {
+            let ready = run.settle(&mut progress, 0, |problem| run.counts_for(Goal::Ready, problem)).await?;
+            // Some probes pass only on the master, or only once the cluster is formed.
+            if !ready.problems.is_empty() && !ready.view.has_only_master_ready() && ready.view.topology() != Topology::Cluster {
+                let observation = run.observation.get_mut();
+                (observation.topology, observation.before) = (ready.view.topology(), ready);
+                return Ok(run);
+            }
+            progress.limit_ms = None;
+        }
         let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
         if run.form_cluster(&pods).await? {
             progress.advanced_ms = run.deployment.now_ms();
@@ -174,17 +202,30 @@ impl Run {
         self.observation.borrow_mut().skipped = Some(reason);
     }
 
-    fn has_faults(&self) -> bool {
+    pub(crate) fn has_faults(&self) -> bool {
         !self.observation.borrow().faults.is_empty()
     }
 
-    /// Waits for recovery, reads back and completes the observation. Returns the writes made during the event, and all that was lost.
-    pub(crate) async fn finish(&self) -> Result<(Ledger, Comparison)> {
-        let mut written = Default::default();
+    /// Waits for recovery, reads back and completes the observation. Returns what was lost.
+    pub(crate) async fn finish(&self) -> Result<Comparison> {
+        let mut lost = Comparison::default();
         if self.has_faults() && self.observation.borrow().skipped.is_none() {
-            self.recover(self.steady_ms()).await?;
-            written = self.read_back().await?;
+            self.await_recovery().await?;
+            let earlier;
+            (earlier, lost) = self.read_back().await?;
+            lost.add(&earlier);
         }
+        self.collect_evidence().await?;
+        Ok(lost)
+    }
+
+    /// Waits until the deployment is as healthy as before and stays so. Returns whether it is.
+    pub(crate) async fn await_recovery(&self) -> Result<bool> {
+        self.recover(self.steady_ms()).await
+    }
+
+    /// Adds logs and Kubernetes events to the observation. Fails if they show that the run itself is at fault.
+    pub(crate) async fn collect_evidence(&self) -> Result {
         let view = self.view();
         let (logs, warnings) = (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
         let unscheduled = view.members.iter().find(|member| member.state == State::Silent(UNSCHEDULED.into()));
@@ -199,21 +240,17 @@ impl Run {
         let stall = self.stall();
         let mut observation = self.observation.borrow_mut();
         (observation.logs, observation.warnings, observation.stall) = (logs, warnings, stall);
-        Ok(written)
+        Ok(())
     }
 
     /// Waits for recovery between two steps of a scenario. Returns what did not recover or fail over.
-    pub(crate) async fn recovery_error(&self) -> Result<Option<String>> {
+    pub(crate) async fn recovery_error(&self) -> Result<Option<Symptom>> {
         self.recover(self.timeouts.detection).await?;
         let mut errors = check(&self.observation.borrow()).symptoms.into_iter().filter(|symptom| symptom.severity == Severity::Error);
-        let error = errors.find(|symptom| matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. }));
-        match (error, self.stall()) {
-            (Some(error), Some(stall)) => Err(Error::Undecided(format!("{STALLED} ({stall}), so this is no verdict: {}", error.text))),
-            (error, _) => Ok(error.map(|error| error.text)),
-        }
+        Ok(errors.find(|symptom| matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. })))
     }
 
-    fn stall(&self) -> Option<String> {
+    pub(crate) fn stall(&self) -> Option<String> {
         let (observation, latest) = (self.observation.borrow(), self.view());
         let tilt = observation.views.iter().chain([&latest]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
         let slow_sync = observation.capacity.as_ref().and_then(|capacity| capacity.slowest_sync_ms).filter(|ms| *ms >= SLOW_SYNC_MS);
@@ -291,7 +328,7 @@ impl Run {
             }
             // One slow answer at the deadline is no result.
             polls_past_deadline += 1;
-            if !problems.is_empty() && polls_past_deadline < 3 {
+            if !problems.is_empty() && polls_past_deadline < 3 && progress.limit_ms.is_none() {
                 return Ok(self.awaiting("one more poll", view.at_ms));
             }
             Ok(Poll::Ready(Settling { view: view.clone(), problems, waited_ms: view.at_ms - began }))
@@ -310,7 +347,7 @@ impl Run {
     }
 
     /// Keeps polling while `work` runs.
-    pub(super) async fn during<T, E: Into<Error>>(&self, work: impl Future<Output = std::result::Result<T, E>>) -> Result<T> {
+    pub(crate) async fn during<T, E: Into<Error>>(&self, work: impl Future<Output = std::result::Result<T, E>>) -> Result<T> {
         tokio::select! {
             biased;
             done = work => done.map_err(Into::into),
@@ -323,7 +360,8 @@ impl Run {
         self.latest.borrow().clone()
     }
 
-    async fn poll(&self) -> Result<View> {
+    /// Asks every member once.
+    pub(crate) async fn poll(&self) -> Result<View> {
         let view = self.deployment.poll().await?;
         self.latest.replace(view.clone());
         if self.has_faults() {
@@ -337,8 +375,11 @@ impl Run {
                 views.push(view.clone());
             }
         }
-        if self.route.borrow().is_some() {
+        self.masters(&view);
+        if self.route.borrow().is_some() || self.has_faults() {
             self.logs.follow(&self.deployment, &view, !self.has_faults()).await;
+        }
+        if self.route.borrow().is_some() {
             self.point_clients(&view).await?;
         }
         Ok(view)

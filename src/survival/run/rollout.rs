@@ -35,7 +35,11 @@ impl Run {
                 (None, Some(member)) if member.answers() => format!("{} is not ready", member.pod),
                 (None, Some(member)) => member.to_string(),
                 (None, None) if view.at_ms > until => format!("{} is not replaced: {view}", left[0].pod),
-                (None, None) => return Ok(self.awaiting(format!("the rollout to replace {} more pods", left.len()), until)),
+                (None, None) => {
+                    // A new text keeps the polls frequent while an old and a new Redis may both answer.
+                    let started = new.iter().filter(|member| !member.ip.is_empty()).count();
+                    return Ok(self.awaiting(format!("the rollout to replace {} more pods ({started} new)", left.len()), until));
+                }
             };
             Ok(Poll::Ready(Some(Stuck { reason, all_serve })))
         })

@@ -116,6 +116,12 @@ impl Run {
         .await
     }
 
+    /// The Service through which applications reach the first master, with its login.
+    pub(crate) async fn service(&self) -> Result<Option<Endpoint>> {
+        let login = self.deployment.endpoint(&self.master())?;
+        Ok(ServicePort::of_clients(&self.services().await?).map(|service| through(&login, service)))
+    }
+
     /// The Services that led to the first master, at the port that our login uses.
     async fn services(&self) -> Result<Vec<ServicePort>> {
         let Some(master) = self.observation.borrow().before.view.master(None).cloned() else { return Ok(Vec::new()) };

@@ -1,6 +1,9 @@
 //! The data of each master: its settings and files, the writes before the event, and what is left afterwards.
 
-use super::{Run, clients::Writer};
+use super::{
+    Run,
+    clients::{Data, Writer},
+};
 use crate::{
     survival::{
         Error, Result,
@@ -9,7 +12,7 @@ use crate::{
         replies,
         view::{Member, Problem, ProblemKind, View},
     },
-    traffic::{Answer, Comparison, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of},
+    traffic::{Answer, Comparison, Fate, Ledger, Limits, Workload, Write, slot_of},
     wait::Poll,
 };
 use std::collections::BTreeMap;
@@ -38,7 +41,11 @@ pub(super) struct LiveShard {
     pub(super) slot: Option<u16>,
     /// The start of all its keys.
     pub(super) prefix: String,
-    before: Ledger,
+    /// An ACL or the slots of a cluster allow no other keys.
+    pub(super) is_restricted: bool,
+    pub(super) before: Ledger,
+    /// The writes of the clients that have stopped.
+    pub(super) during: Ledger,
     /// Commands of [`OTHER_TYPES`] that read, each with its answer.
     samples: Vec<(&'static str, Answer)>,
     pub(super) writer: Writer,
@@ -48,7 +55,8 @@ impl Run {
     /// Makes a shard of each ready and writable master.
     pub(super) async fn find_shards(&mut self, view: &View) -> Result {
         for (master, redis) in view.masters().filter(|(member, redis)| member.ready && redis.refuses.is_none()) {
-            let mut prefix = format!("{}redis-conformance:", self.deployment.server(master)?.access.key_prefix());
+            let allowed = self.deployment.server(master)?.access.key_prefix();
+            let mut prefix = format!("{allowed}redis-conformance:");
             let mut slot = None;
             if !redis.cluster.is_empty() {
                 let tagged = (0..1_000_000).map(|tag| format!("{prefix}{{{tag}}}:")).find(|key| redis.owns(slot_of(key)));
@@ -61,8 +69,9 @@ impl Run {
             let detection = if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
             (self.timeouts.detection, self.timeouts.replication) = (detection, number("repl-timeout", 60) * 1000);
             let monitor = view.monitors().find(|(_, monitor)| monitor.names(master)).map(|(_, monitor)| monitor.name.clone());
-            let (before, samples, writer) = Default::default();
-            self.shards.get_mut().push(LiveShard { master: master.clone(), monitor, slot, prefix, before, samples, writer });
+            let (master, is_restricted) = (master.clone(), slot.is_some() || !allowed.is_empty());
+            let (before, during, samples, writer) = Default::default();
+            self.shards.get_mut().push(LiveShard { master, monitor, slot, prefix, is_restricted, before, during, samples, writer });
             self.observation.get_mut().shards.push(shard);
         }
         Ok(())
@@ -145,14 +154,13 @@ impl Run {
         shards.iter_mut().map(master_of).collect()
     }
 
-    /// Writes strings and streams to each master, and waits until its replicas and its append-only file have them.
-    pub(crate) async fn write(&self) -> Result<Ledger> {
-        let (client, mut all) = (&self.deployment.client, Ledger::default());
+    /// Writes to each master, and waits until its replicas and its append-only file have them.
+    pub(crate) async fn write(&self, data: Data) -> Result {
+        let client = &self.deployment.client;
         for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
-            let (endpoint, keys) = (self.deployment.endpoint(&master)?, format!("{}{{}}", self.shards.borrow()[index].prefix));
-            let workload =
-                Workload { places: vec![Place::new(0, keys)], kind: Kind::Mixed, limits: Limits::PATIENT, ..Workload::default() };
+            let endpoint = self.deployment.endpoint(&master)?;
+            let workload = Workload { limits: Limits::PATIENT, ..data.workload(&self.shards.borrow()[index], "") };
             let ledger = client.write(&endpoint, workload.count(WRITES)).await?.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;
@@ -164,7 +172,7 @@ impl Run {
                 let is_flushed = replies::field(&info, "aof_buffer_length").is_none_or(|bytes| bytes == "0");
                 let is_copied = view.masters().find(|(member, _)| member.uid == master.uid).is_some_and(|(member, redis)| {
                     let offset = *written.get_or_insert(redis.offset);
-                    view.replicas_of(member).all(|(_, replica)| replica.offset >= offset)
+                    view.replicas_of(member).all(|(member, replica)| replica.offset >= offset || self.is_held(member))
                 });
                 match (is_flushed && is_copied, view.at_ms < until) {
                     (true, _) => Ok(Poll::Ready(())),
@@ -178,10 +186,9 @@ impl Run {
             let files = self.files(index, &master).await;
             let shard = &mut self.observation.borrow_mut().shards[index];
             (shard.acknowledged, shard.files_before) = (shard.acknowledged + ledger.acknowledged(), files);
-            all.extend(ledger.clone());
             self.shards.borrow_mut()[index].before.extend(ledger);
         }
-        Ok(all)
+        Ok(())
     }
 
     /// Writes one key of each of the other usual types to each master, as far as its ACL allows.
@@ -207,6 +214,9 @@ impl Run {
     }
 
     async fn compare_on(&self, master: &Member, mut ledger: Ledger) -> Result<Comparison> {
+        if ledger.acknowledged() == 0 {
+            return Ok(Comparison::default());
+        }
         // With its workloads, a comparison scans all keys for writes that no client made.
         if self.filled_keys() > 0 {
             ledger.workloads.clear();
@@ -236,25 +246,10 @@ impl Run {
         Ok((read, comparison))
     }
 
-    /// Compares a scenario's ledger with the masters. Writes that this run did not make count for the first shard.
-    pub(crate) async fn compare(&self, ledger: &Ledger) -> Result<Comparison> {
-        let mut parts = vec![Ledger::default(); self.shards.borrow().len()];
-        for write in ledger.writes.iter().filter(|write| !write.key.contains(super::clients::KEYS)) {
-            let is_its = |shard: &LiveShard| shard.before.workloads.iter().any(|workload| workload.seed == write.seed);
-            parts[self.shards.borrow().iter().position(is_its).unwrap_or(0)].writes.push(write.clone());
-        }
-        let mut all = Comparison::default();
-        for (index, part) in parts.iter().enumerate().filter(|(_, part)| !part.writes.is_empty()) {
-            let endpoint = self.deployment.endpoint(&self.shards.borrow()[index].master)?;
-            all.add(&self.deployment.client.compare(part, &endpoint).await?);
-        }
-        Ok(all)
-    }
-
     /// Records what this master has left of a shard. Returns the comparisons of the writes before and during the event.
     async fn read_shard(&self, index: usize, master: &Member, during: &Ledger) -> Result<(Comparison, Comparison)> {
         let (read, earlier) = self.read_earlier(index, master).await?;
-        let in_flight = if during.acknowledged() > 0 { self.compare_on(master, during.clone()).await? } else { Comparison::default() };
+        let in_flight = self.compare_on(master, during.clone()).await?;
         let files = self.files(index, master).await;
         let shard = &mut self.observation.borrow_mut().shards[index];
         (shard.read_back, shard.files_after) = (Some(read), files);
@@ -267,19 +262,21 @@ impl Run {
         Ok(was_killed && self.info(master).await?.is_none_or(|info| master.run_id.as_ref().is_some_and(|id| !info.is("run_id", id))))
     }
 
-    /// Stops the clients and compares their writes with what each master has.
-    pub(super) async fn read_back(&self) -> Result<(Ledger, Comparison)> {
-        let (mut all, mut lost) = (Ledger::default(), Comparison::default());
-        let ledgers = self.stop_clients().await?;
-        for (index, (master, during)) in self.masters(&self.view()).into_iter().zip(ledgers).enumerate() {
+    /// Stops the clients. Returns what the masters have left of the writes made before the faults, and of those made during them.
+    pub(crate) async fn read_back(&self) -> Result<(Comparison, Comparison)> {
+        let (mut all_earlier, mut all_in_flight) = (Comparison::default(), Comparison::default());
+        self.stop_clients().await?;
+        for (index, master) in self.masters(&self.view()).into_iter().enumerate() {
+            let during = self.shards.borrow()[index].during.clone();
+            self.observation.borrow_mut().shards[index].read_back = None;
             let is_readable =
                 |master: &Member| master.redis().and_then(|redis| redis.refuses.as_ref()).is_none_or(|why| !why.starts_with("CLUSTERDOWN"));
             let mut missed = Vec::new();
             if let Some(master) = master.filter(is_readable) {
                 match self.read_shard(index, &master, &during).await {
                     Ok((earlier, in_flight)) => {
-                        lost.add(&in_flight);
-                        lost.add(&earlier);
+                        all_in_flight.add(&in_flight);
+                        all_earlier.add(&earlier);
                         missed = in_flight.missed_unix_ns;
                     }
                     Err(_) if self.is_out_of_memory_again(&master).await? => {
@@ -295,8 +292,7 @@ impl Run {
                 let is_loading = |write: &&Write| matches!(&write.fate, Fate::Refused { reason } if reason.starts_with("LOADING"));
                 capacity.loading_replies += during.writes.iter().filter(is_loading).count();
             }
-            all.extend(during);
         }
-        Ok((all, lost))
+        Ok((all_earlier, all_in_flight))
     }
 }

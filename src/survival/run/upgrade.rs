@@ -121,6 +121,7 @@ impl Run {
         // Until `before` is set, every pod counts as a replacement.
         next.masters(&before.view);
         next.writers.set(self.writers.get());
+        next.chosen.set(self.chosen.get());
         next.observation.get_mut().before = before;
         Ok(next)
     }

@@ -57,7 +57,7 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
         return Err(Failure::broken(format!("Redis did not take {} of {} writes", filled.not, filled.resources)));
     }
     let ways = || try_join_all(services.iter().map(|service| service.get::<Way>("/redis")));
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let (before, connected) = (figure(world, &endpoint, "evicted_keys").await?, ways().await?);
     let tally = share(&services, "/workload/ask").await?;
     if let Some((service, _)) =

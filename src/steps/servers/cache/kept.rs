@@ -60,7 +60,7 @@ async fn clients_have_asked(world: &mut World) -> Step {
 /// Lists the keys in database 0. Each must have this prefix.
 #[then(expr = "every key in Redis begins with {string}")]
 async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     let keys = world.command(&endpoint, &["KEYS", "*"]).await?;
     let keys: Vec<&str> = keys.as_array().into_iter().flatten().filter_map(serde_json::Value::as_str).collect();
     let wanted = kept(world)?.things.len();
@@ -83,7 +83,7 @@ async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Ste
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
         return Err(Failure::broken("the table has a row for each kind, with the columns what and seconds"));
     }
-    let endpoint = world.stage.endpoint(0).await?;
+    let endpoint = world.endpoint(0).await?;
     for row in rows {
         let known = KINDS.iter().find(|(words, ..)| *words == row[0]);
         let (_, kind, setting) = known.ok_or_else(|| Failure::broken(format!("clients know no {}", row[0])))?;
@@ -110,7 +110,7 @@ async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Ste
 /// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must be able to read both.
 #[then(expr = "texts of up to {int} bytes can be read there, and longer ones are compressed")]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
-    let (endpoint, client, services) = (world.stage.endpoint(0).await?, world.client().await?, world.services().await?);
+    let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, world.services().await?);
     let things = kept(world)?.things.clone();
     let place = world.stage.place_of_service_setting("CompressionThresholdBytes");
     let (mut plain, mut saved, mut long) = (0, 0, 0);

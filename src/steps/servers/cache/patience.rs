@@ -2,8 +2,8 @@
 
 use super::{Service, Way, has_not_ended};
 use crate::{
-    fault,
     steps::{Failure, Step, World},
+    survival::run::{FaultKind, Run},
     traffic::Limits,
     wait::{Look, Until},
 };
@@ -63,12 +63,11 @@ async fn each_answers_without_it(world: &mut World, attempts: u32) -> Step {
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
 #[when("every Redis is frozen")]
 async fn every_redis_is_frozen(world: &mut World) -> Step {
-    let (group, target) = (world.group().await?, world.stage.target().await?);
-    world.a_fault_begins("every Redis frozen");
-    for member in group.redis().await? {
-        fault::freeze(target.as_ref(), &member.container).await?;
-    }
-    Ok(())
+    let freeze = async |run: &Run| {
+        let all: Vec<_> = run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
+        Ok(run.inject_fault(FaultKind::Freeze, &all).await?)
+    };
+    world.inject_with(Some(FaultKind::Freeze.event()), freeze).await
 }
 
 fn is_about(took: u64, wanted: u64) -> bool {

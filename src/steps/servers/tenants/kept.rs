@@ -48,7 +48,7 @@ impl Sample {
 
 impl World {
     async fn in_database(&mut self, database: u64, words: &[&str]) -> Step<Value> {
-        let endpoint = self.stage.endpoint(database).await?;
+        let endpoint = self.endpoint(database).await?;
         self.command(&endpoint, words).await
     }
 
@@ -102,7 +102,7 @@ impl World {
 
     /// Runs a command for each number below `count`, which replaces `{}`.
     async fn for_each_number(&mut self, server: &Server, words: &[&str], count: u64) -> Step {
-        let endpoint = self.stage.endpoint(server.database).await?;
+        let endpoint = self.endpoint(server.database).await?;
         let done = self.client().await?.load(&endpoint, Load::command(words, 0..count)).await?.acknowledged;
         if done == count { Ok(()) } else { Err(Failure::broken(format!("Redis acknowledged {done} of {count} {} commands", words[0]))) }
     }
@@ -153,7 +153,7 @@ async fn the_tenant_is_stored_in_its_own_database(world: &mut World, server: Str
 #[then(expr = "Redis has the tenant {string} of the {string} server as soon as it can")]
 async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
     for server in world.servers(&server).await? {
-        let (endpoint, key, client) = (world.stage.endpoint(server.database).await?, server.key(&tenant), world.client().await?);
+        let (endpoint, key, client) = (world.endpoint(server.database).await?, server.key(&tenant), world.client().await?);
         let wait = Until::within(RECONNECT).every(Duration::from_millis(100));
         wait.met::<_, Failure, _>(format!("{key} to be in database {}", server.database), || async {
             let answer = client.command(&endpoint, &["EXISTS", &key]).await?;
@@ -168,7 +168,7 @@ async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String)
 #[then(expr = "the {string} server stores new tenants again within {int} seconds")]
 async fn the_server_stores_again(world: &mut World, server: String, seconds: u64) -> Step {
     for server in world.servers(&server).await? {
-        let (endpoint, client) = (world.stage.endpoint(server.database).await?, world.client().await?);
+        let (endpoint, client) = (world.endpoint(server.database).await?, world.client().await?);
         let (register, values) = (server.invocation(Purpose::Register)?, world.tenant_values(&server, "later", None).await?);
         let attempts = std::cell::Cell::new(0);
         let wait = Until::within(Duration::from_secs(seconds)).every(Duration::from_secs(2));

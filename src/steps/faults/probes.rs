@@ -1,57 +1,24 @@
-//! A Redis that serves nobody, frozen or cut off: who notices, and when.
+//! Steps about what the probes make of a Redis that is frozen or cut off.
 
+use super::node::last_victim;
 use crate::{
-    fault,
     manifest::roles::ServicePort,
     steps::{Failure, Step, World, stage::workload::Redis},
-    target::{ContainerRef, Process},
+    survival::{run::Run, view::Member},
     wait::{Look, Until},
 };
-use cucumber::{then, when};
+use cucumber::then;
 use serde_json::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A probe that takes longer than this to notice is told so at once: nobody waits for such a verdict.
 const LONGEST: Duration = Duration::from_secs(15 * 60);
 
-/// A Redis that runs and serves nobody, and what there was of it before.
-#[derive(Clone, Debug)]
-pub(super) struct Useless {
-    pub(super) container: ContainerRef,
-    pub(super) address: Value,
-    /// Its process then.
-    pub(super) process: Process,
-    pub(super) since: Instant,
-}
-
-impl World {
-    pub(super) async fn freeze_redis(&mut self) -> Step {
-        self.redis_is_about_to_end().await?;
-        let container = self.stage.redis_container().await?;
-        let pod = self.stage.redis_pod().await?;
-        let target = self.stage.target().await?;
-        let (address, redis) = (pod["status"]["podIP"].clone(), self.stage.redis()?);
-        // What is not in the Service cannot leave it.
-        Until::within(self.stage.patience())
-            .on(target.changes())
-            .met::<_, Failure, _>(format!("{address} to be among the ready endpoints of a Service"), || async {
-                let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
-                let serving = address.is_string() && serves(&slices, &redis, &address);
-                Ok(if serving { Look::Ready(()) } else { Look::NotYet(format!("{} slices, none of which has it", slices.len())) })
-            })
-            .await?;
-        self.a_fault_begins(&format!("{} is frozen", container.pod));
-        let since = Instant::now();
-        let before = fault::freeze(target.as_ref(), &container).await?;
-        self.fault.useless = Some(Useless { container, address, process: before, since });
-        Ok(())
-    }
-}
-
-/// Pauses the Redis process: connections stay open, but no command gets an answer.
-#[when("Redis is frozen")]
-async fn redis_is_frozen(world: &mut World) -> Step {
-    world.freeze_redis().await
+/// Whether the victim's container has been restarted or replaced.
+async fn has_restarted(run: &Run, victim: &Member) -> Step<bool> {
+    let view = run.poll().await?;
+    let now = view.members.iter().find(|member| (&member.uid, &member.container) == (&victim.uid, &victim.container));
+    Ok(now.is_none_or(|now| now.restarts > victim.restarts || now.run_id.is_some() && now.run_id != victim.run_id))
 }
 
 /// Whether the Service by which clients reach Redis leads to the address. Another one may publish who is not ready.
@@ -98,17 +65,20 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
         return Err(failure.pointing_to(world.stage.place_of_field("/readinessProbe")));
     };
     let redis = world.stage.redis()?;
-    if redis.service_address().is_none() {
+    if redis.role.server.services.is_empty() {
         return Err(Failure::violated(format!("no Service leads to {}, so that Redis cannot leave it", redis.workload)));
     }
-    let none = || Failure::broken("no earlier step froze Redis, or saw a master stop acknowledging");
-    let Useless { container, address, process, since } = world.fault.useless.clone().ok_or_else(none)?;
-    let target = world.stage.target().await?;
+    let (run, since) = (world.run().await?, world.data.refusing_since.map_or_else(|| world.fault_began(), Ok)?);
+    let (victim, target) = (last_victim(&run)?, run.target());
+    let address = Value::from(victim.ip.as_str());
+    if !run.is_held(&victim) {
+        return Err(Failure::broken("no earlier step froze or isolated Redis"));
+    }
     Until::within(with_slack(limit).saturating_sub(since.elapsed()))
         .on(target.changes())
         .met::<_, Failure, _>(format!("{address} to leave the Service of {}", redis.workload), || async {
             // Asked before: one that was restarted meanwhile has left by its liveness, whatever its readiness said.
-            let restarted = !target.process(&container).await.is_ok_and(|now| now == process);
+            let restarted = has_restarted(&run, &victim).await?;
             let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
             if serves(&slices, &redis, &address) {
                 return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
@@ -141,20 +111,24 @@ async fn it_is_restarted(world: &mut World) -> Step {
         return Err(failure.pointing_to(world.stage.place_of_field("/livenessProbe")));
     };
     let limit = limit + grace_of(world, "livenessProbe")?;
-    let frozen = world.fault.useless.take().ok_or_else(|| Failure::broken("nothing was frozen by an earlier step"))?;
-    let target = world.stage.target().await?;
-    Until::within(with_slack(limit).saturating_sub(frozen.since.elapsed()))
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("{} to be restarted", frozen.container), || async {
-            Ok(match target.process(&frozen.container).await {
-                Ok(now) if now.restarts > frozen.process.restarts => Look::Ready(()),
-                Ok(now) => Look::NotYet(format!("restarts {}", now.restarts)),
-                Err(error) => Look::NotYet(error.to_string()),
-            })
-        })
-        .await
-        .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
-    world.stage.note(format!("it was restarted after {:.1} s", frozen.since.elapsed().as_secs_f64()));
+    let (run, since) = (world.run().await?, world.fault_began()?);
+    let victim = last_victim(&run)?;
+    let poll = || async { Ok(if has_restarted(&run, &victim).await? { Look::Ready(()) } else { Look::NotYet("it was not".into()) }) };
+    let wait = Until::within(with_slack(limit).saturating_sub(since.elapsed())).on(run.target().changes());
+    let restarted = wait.met::<_, Failure, _>(format!("{} to be restarted", victim.pod), poll).await;
+    restarted.map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
+    world.stage.note(format!("it was restarted after {:.1} s", since.elapsed().as_secs_f64()));
+    Ok(())
+}
+
+/// The Redis that was isolated must still be the same process. A failing liveness probe would have restarted it.
+#[then("Redis was not restarted")]
+async fn redis_was_not_restarted(world: &mut World) -> Step {
+    let run = world.run().await?;
+    let victim = last_victim(&run)?;
+    if has_restarted(&run, &victim).await? {
+        return Err(Failure::violated(format!("{} was restarted", victim.pod)).pointing_to(world.stage.place_of_field("/livenessProbe")));
+    }
     Ok(())
 }
 
