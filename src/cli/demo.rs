@@ -1,4 +1,4 @@
-//! `demo`: shows promises being tested, one after the other, to people who do not read YAML.
+//! `demo`: shows guarantees being tested, one after the other, to people who do not read YAML.
 
 use super::{
     Arguments, Problem,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     case::Case,
-    report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, first_large, nearby, show},
+    report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, show},
     run::Keeping,
     verdict::{Exit, ScenarioResult},
     wait::{at_most, pause},
@@ -31,8 +31,17 @@ const TAG: &str = "demo";
 const SCENES: usize = 5;
 /// So long viewers see how it runs before something is broken.
 const CALM: Duration = Duration::from_secs(2);
-/// Seconds in which a promise can be read aloud.
+/// Seconds in which a guarantee can be read aloud.
 const READING: u16 = 5;
+/// What `--tour` shows: system, guarantee and title. Of each guarantee the first scenario runs, preferably one with the tag.
+const TOUR: [(&str, &str, &str); 5] = [
+    ("mcp", "MCP-P5", "Data on a PersistentVolumeClaim survives a restart"),
+    ("mcp", "MCP-P6", "Without a claim it is lost, although the append-only file is on"),
+    ("mcp", "MCP-R2", "A restarted server reloads its tenants from Redis"),
+    ("agentsmith", "BUS-4", "A message bus without persistence loses its streams"),
+    ("aikernel", "HA-4", "Sentinel fails over to a replica"),
+];
+const NEXT_COMMAND: &str = "Test your own manifests:\n  redis-conformance verify path/to/your/repository";
 
 /// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who do not read YAML.
 #[derive(Debug, Args)]
@@ -40,6 +49,9 @@ const READING: u16 = 5;
 Shows the scenarios with the tag @demo. If there are none, it shows one scenario for each of the first five guarantees.
 
 Examples:
+  # See in one screen what the program does
+  redis-conformance demo --tour
+
   # Show how a cache with Sentinels survives the loss of its master
   redis-conformance demo aikernel
 
@@ -47,7 +59,11 @@ Examples:
   redis-conformance demo path/to/k8s --record demo.svg")]
 pub(super) struct Demo {
     #[command(flatten)]
-    pub(super) what: What,
+    what: What,
+
+    /// Run five guarantees of the example systems at once, and show the results in one screen.
+    #[arg(long, conflicts_with_all = ["names", "manifests", "guarantees", "pause"])]
+    tour: bool,
 
     /// Seconds to read each guarantee before it is tested. Press Enter to continue at once. Default: 5 on a terminal, otherwise 0.
     #[arg(long, value_name = "SECONDS")]
@@ -62,7 +78,7 @@ pub(super) struct Demo {
     reports: Vec<ReportFile<Run>>,
 }
 
-/// Gives the presenter time to read a promise.
+/// Gives the presenter time to read a guarantee.
 struct Reader {
     time: Duration,
     /// Where Enter can be pressed.
@@ -80,9 +96,15 @@ impl Reader {
 }
 
 impl Demo {
+    pub(super) fn what(&self) -> What {
+        let mut systems = TOUR.map(|(system, ..)| system.to_owned()).to_vec();
+        systems.dedup();
+        if self.tour { self.what.with_names(systems) } else { self.what.clone() }
+    }
+
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
-        self.what.selection().names(&arguments.config()?)?;
+        self.what().selection().names(&arguments.config()?)?;
         for path in &self.record {
             let opened = File::options().create(true).append(true).open(path);
             opened.with_context(|| format!("the recording {} cannot be written", path.display()))?;
@@ -100,18 +122,58 @@ impl Demo {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let style = Style::of(&io::stdout(), arguments.color);
         let (keep, kept) = channel();
-        let told = move |runtime: &_, events| {
+        let is_tour = self.tour;
+        let display = move |runtime: &_, events| {
             on_thread(runtime, async move {
                 let mut recording = Recording::of(io::stdout(), &style);
-                show(events, Narrator::new(style), &mut recording).await;
-                // Nobody waits for it where the run broke.
+                if is_tour {
+                    show(events, Tour::new(style, TOUR.map(|(.., title)| title).to_vec()), &mut recording).await;
+                } else {
+                    show(events, Narrator::new(style), &mut recording).await;
+                }
+                // Nothing receives it if the run failed.
                 drop(keep.send(recording));
             })
         };
-        let mut session = Session::open(&self.what, &arguments.config()?, told, false, Keeping::default())?;
+        let what = self.what();
+        let mut session = Session::open(&what, &arguments.config()?, display, false, Keeping::default())?;
+        let scenarios = if self.tour { Self::run_tour(&mut session)? } else { self.run_scenes(&mut session, &style) };
+        let verdict = session.verdict(scenarios);
+        let mut run = session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
+        run.limited_by = run.verdict.guarantees().into_iter().flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id]).collect();
+        let written = self.report(&run, session.folder());
+        let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
+        let mut remarks: Vec<String> = session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))).collect();
+        remarks.push(format!("{}. {page}", first_large(&run.exit().reason)));
+        if self.tour {
+            remarks = vec![remarks.join("\n"), NEXT_COMMAND.to_owned()];
+        }
+        for remark in remarks {
+            session.tell(Event::Remark(remark));
+        }
+        session.finish();
+        let recorded = kept.recv().context("the recording is lost").map_err(Problem::from).and_then(|recording| self.keep(&recording));
+        session.close().and(written.map(drop)).and(recorded).map(|()| run.exit().exit)
+    }
+
+    fn run_tour(session: &mut Session) -> Result<Vec<ScenarioResult>, Problem> {
+        let mut cases = Vec::new();
+        for (system, id, _) in TOUR {
+            let of_guarantee = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
+            let Some(case) = of_guarantee.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
+                session.finish();
+                return Err(Problem::usage(format!("--tour needs the built-in system {system}; run it in a folder without a config file")));
+            };
+            cases.push(case);
+        }
+        Ok(session.try_cases(Purpose::Verify, &cases))
+    }
+
+    /// Runs one scenario after the other, with time to read each guarantee.
+    fn run_scenes(&self, session: &mut Session, style: &Style) -> Vec<ScenarioResult> {
         session.take_time(CALM);
-        let scenes = self.scenes(&session);
-        let mut scenarios: Vec<ScenarioResult> = Vec::new();
+        let scenes = self.scenes(session);
+        let mut scenarios = Vec::new();
         let terminal = io::stdin().is_terminal();
         let time = Duration::from_secs(self.pause.unwrap_or(if style.live { READING } else { 0 }).into());
         let keys = terminal.then(|| BufReader::new(tokio::io::stdin()).lines());
@@ -129,18 +191,7 @@ impl Demo {
             }
             scenarios.extend(session.try_cases(Purpose::Verify, std::slice::from_ref(case)));
         }
-        let verdict = session.verdict(scenarios);
-        let mut run = session.run(&self.what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
-        run.limited_by = run.verdict.guarantees().into_iter().flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id]).collect();
-        let written = self.report(&run, session.folder());
-        let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
-        for remark in session.provider().remarks() {
-            session.tell(Event::Remark(format!("{}.", first_large(&remark))));
-        }
-        session.tell(Event::Remark(format!("{}. {page}", first_large(&run.exit().reason))));
-        session.finish();
-        let recorded = kept.recv().context("the recording is lost").map_err(Problem::from).and_then(|recording| self.keep(&recording));
-        session.close().and(written.map(drop)).and(recorded).map(|()| run.exit().exit)
+        scenarios
     }
 
     /// What is shown, in the order of the documents.

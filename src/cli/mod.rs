@@ -132,7 +132,7 @@ impl Arguments {
         let done = match &self.command {
             Command::Verify(verify) => verify.check(self).and_then(|what| self.run(&what)),
             Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything())),
-            Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what)),
+            Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what())),
             Command::Gate(gate) => gate.run(self).map(Into::into),
             Command::Fix(fix) => fix.run(self).map(Into::into),
             Command::Check(check) => check.run(self).map(Into::into),

@@ -84,6 +84,10 @@ impl What {
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }
 
+    pub(super) fn with_names(&self, names: Vec<String>) -> Self {
+        Self { names, ..self.clone() }
+    }
+
     pub(super) fn jobs(&self) -> usize {
         self.jobs.unwrap_or_else(|| jobs(&self.place)).into()
     }

@@ -1,4 +1,4 @@
-//! Tells a run to people who do not read YAML: what is promised, what is being broken, what clients see of it, and what came out.
+//! Shows a run to people who do not read YAML: what is guaranteed, what is being broken, what clients see of it, and what came out.
 
 use super::{
     Event, Screen, Style,
@@ -102,16 +102,7 @@ impl Narrator {
     }
 
     fn came_out(&self, result: &ScenarioResult) -> Vec<String> {
-        let standing = result.outcome.standing();
-        let (_, paint) = sign(standing);
-        let said = match (&result.survival, &result.outcome) {
-            (Some(survival), _) => format!("{}.", so_far(survival, standing, &self.style)),
-            (None, Outcome::Passed) => self.style.paint(paint, "The guarantee holds."),
-            (None, _) if result.is_blocked() => self.style.paint(paint, format!("Blocked by another fault: {}", harmless(because(result)))),
-            (None, Outcome::Failed { .. }) => self.style.paint(paint, format!("The guarantee is violated: {}", harmless(because(result)))),
-            (None, _) => self.style.paint(paint, format!("Not tested: {}", harmless(because(result)))),
-        };
-        let mut lines = vec![String::new(), format!("  {said}")];
+        let mut lines = vec![String::new(), format!("  {}", conclusion(result, &self.style))];
         let measured = result.survival.as_deref().into_iter().flat_map(details);
         for text in measured.chain(result.findings().iter().map(ToString::to_string)) {
             lines.extend(harmless(&text).lines().map(|line| format!("    {line}")));
@@ -122,6 +113,19 @@ impl Narrator {
             lines.extend(all.into_iter().flatten().map(|seen| format!("  {}.", first_large(&harmless(&seen)))));
         }
         lines
+    }
+}
+
+/// The outcome of a scenario in one sentence.
+pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> String {
+    let standing = result.outcome.standing();
+    let ((_, paint), reason) = (sign(standing), harmless(because(result)));
+    match (&result.survival, &result.outcome) {
+        (Some(survival), _) => format!("{}.", so_far(survival, standing, style)),
+        (None, Outcome::Passed) => style.paint(paint, "The guarantee holds."),
+        (None, _) if result.is_blocked() => style.paint(paint, format!("Blocked by another fault: {reason}")),
+        (None, Outcome::Failed { .. }) => style.paint(paint, format!("The guarantee is violated: {reason}")),
+        (None, _) => style.paint(paint, format!("Not tested: {reason}")),
     }
 }
 
@@ -284,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_promise_says_why() {
+    fn a_violated_guarantee_says_why() {
         let (mut narrator, now) = scene();
         step(&mut narrator, "Then nothing is lost", now);
         let outcome = Outcome::Failed { step: "Then nothing is lost".into(), message: "lost 3 of 9".into() };

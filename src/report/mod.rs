@@ -25,6 +25,7 @@ mod remarks;
 mod style;
 mod survival;
 mod terminal;
+mod tour;
 
 use crate::verdict::{Ending, Exit, Verdict, survival::Event as Happening};
 pub use change::Compared;
@@ -45,6 +46,7 @@ pub use style::{ColorWhen, Style};
 pub(crate) use style::{Paint, first_large, inert};
 pub(crate) use terminal::command_line;
 pub use terminal::nearby;
+pub(crate) use tour::Tour;
 
 /// A finished run with all that a report says of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
