@@ -1,6 +1,6 @@
 //! Small typed changes to rendered objects, found by role; each says whether it found something to change.
 
-use crate::manifest::ManifestSet;
+use crate::manifest::{ManifestSet, Roles, pointer, roles::Runs};
 use serde_json::{Value, json};
 
 /// The first object of the kind and name.
@@ -32,9 +32,8 @@ pub(super) fn with(set: &mut ManifestSet, json: Value) -> bool {
 
 /// Sets a field, which may be new; `false` where its parent is missing or nothing would change.
 pub(super) fn set(value: Option<&mut Value>, pointer: &str, to: Value) -> bool {
-    let Some((parent, key)) = pointer.rsplit_once('/') else { return false };
-    let Some(Value::Object(fields)) = value.and_then(|value| value.pointer_mut(parent)) else { return false };
-    fields.insert(key.to_owned(), to.clone()) != Some(to)
+    let has_parent = |value: &&mut Value| pointer::parent(pointer).and_then(|parent| value.pointer(parent)).is_some_and(Value::is_object);
+    value.filter(has_parent).is_some_and(|value| pointer::set(value, pointer, to))
 }
 
 /// Replaces a part of a field's text; `false` where it is not in it.
@@ -46,9 +45,7 @@ pub(super) fn text(value: Option<&mut Value>, pointer: &str, from: &str, to: &st
 
 /// Removes a field.
 pub(super) fn remove(value: Option<&mut Value>, pointer: &str) -> bool {
-    let Some((parent, key)) = pointer.rsplit_once('/') else { return false };
-    let Some(Value::Object(fields)) = value.and_then(|value| value.pointer_mut(parent)) else { return false };
-    fields.shift_remove(key).is_some()
+    value.and_then(|value| pointer::remove(value, pointer)).is_some()
 }
 
 /// The workload whose first container is Redis.
@@ -89,9 +86,7 @@ pub(super) fn option(set: &mut ManifestSet, name: &str, by: &[&str]) -> bool {
 
 /// Adds an option with its value.
 pub(super) fn more_options(set: &mut ManifestSet, words: &[&str]) -> bool {
-    let Some(arguments) = arguments(set) else { return false };
-    arguments.extend(words.iter().map(|word| json!(word)));
-    true
+    Roles::of(set).redis.first().is_some_and(|redis| set.add_options(&redis.server.id, Runs::Redis, words).is_some())
 }
 
 /// Redis keeps its data in an emptyDir instead of a claim.

@@ -11,7 +11,6 @@ mod manual;
 #[cfg(test)]
 mod recorded;
 mod repairs;
-mod shell;
 mod start;
 #[cfg(test)]
 mod tests;

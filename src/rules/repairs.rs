@@ -3,9 +3,9 @@
 use crate::{
     manifest::{
         Edit, Index, ManifestSet, Place, Roles,
-        roles::{Monitor, Server},
+        roles::{Monitor, Runs, Server, server_commands, with_arguments},
     },
-    rules::{Facts, Rule, shell},
+    rules::{Facts, Rule},
     verdict::finding::Finding,
 };
 use serde_json::{Value, json};
@@ -124,19 +124,17 @@ impl Facts<'_> {
         Some((volume(&claim), edits))
     }
 
+    fn runs(&self, server: &Server) -> Runs {
+        if self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id) { Runs::Sentinel } else { Runs::Redis }
+    }
+
     /// The lines of a command or script that start this server. Those of a script have no column.
     fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let is_sentinel = self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id);
-        let starts = |line: &str| {
-            let words = || line.split([' ', ';']);
-            let has = |endings: &[&str]| words().any(|word| endings.iter().any(|end| word.ends_with(end)));
-            let as_sentinel = has(&["redis-sentinel", "valkey-sentinel", "--sentinel"]);
-            line.contains(' ') && if is_sentinel { as_sentinel } else { has(&["redis-server", "valkey-server"]) && !as_sentinel }
-        };
+        let starts = |line: &str| line.contains(' ') && server_commands(line).iter().any(|command| command.runs == self.runs(server));
         let mut lines = self.lines(server);
-        // A script may also name the program in a message, or as a host.
+        // A line may also be part of a message, or of a file that nothing runs.
         let is_run = |place: &Place| server.starts.iter().any(|start| (&start.file, start.line) == (&place.file, place.line));
-        lines.retain(|(line, place)| starts(line) && (place.column > 0 || is_run(place)));
+        lines.retain(|(line, place)| (place.column > 0 || is_run(place)) && starts(line));
         lines
     }
 
@@ -172,7 +170,7 @@ impl Facts<'_> {
 
     /// Appends words to each command line of the server.
     pub(super) fn add_arguments(&self, server: &Server, words: &[&str]) -> Option<Vec<Edit>> {
-        let append = |(line, place): (String, Place)| Self::append(&line, &place, &words.join(" "));
+        let append = |(line, place): (String, Place)| self.append(server, &line, &place, &words.join(" "));
         let in_script: Vec<Edit> = self.script_lines(server).into_iter().map(append).collect();
         if !in_script.is_empty() {
             return Some(in_script);
@@ -214,8 +212,8 @@ impl Facts<'_> {
     }
 
     /// Appends to each command of a line that starts the server.
-    pub(super) fn append(line: &str, place: &Place, words: &str) -> Edit {
-        Edit::replace(place, "", line, shell::with_arguments(line, words))
+    pub(super) fn append(&self, server: &Server, line: &str, place: &Place, words: &str) -> Edit {
+        Edit::replace(place, "", line, with_arguments(line, self.runs(server), words).unwrap_or_else(|| line.to_owned()))
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.

@@ -12,7 +12,8 @@ pub(super) type Written = BTreeMap<String, Parts>;
 
 /// The files as one container sees them.
 pub(super) struct Disk<'d> {
-    pub(super) container: &'d Container<'d>,
+    /// `None` for a script that is read by itself.
+    pub(super) container: Option<&'d Container<'d>>,
     pub(super) mounted: &'d [File],
     pub(super) written: &'d mut Written,
 }
@@ -56,9 +57,10 @@ impl Disk<'_> {
     }
 
     fn key(&self, path: &str) -> String {
-        match mounted::volume_of(self.container, path) {
+        let Some(container) = self.container else { return path.to_owned() };
+        match mounted::volume_of(container, path) {
             Some((volume, _, within)) => format!("volume {volume}: {within}"),
-            None => format!("{}: {path}", self.container.pointer),
+            None => format!("{}: {path}", container.pointer),
         }
     }
 }

@@ -90,8 +90,8 @@ pub(super) fn enter(
 }
 
 /// The settings that an image makes before it reads its arguments.
-pub(super) fn configure(environment: &[Variable], disk: &Disk<'_>, config: &mut Config) {
-    let (container, image) = (disk.container, disk.container.image());
+pub(super) fn configure(container: &Container<'_>, environment: &[Variable], disk: &Disk<'_>, config: &mut Config) {
+    let image = container.image();
     let place = container.workload.object.place_of(&format!("{}/image", container.pointer));
     if image.family() != Some(Family::Bitnami) {
         return config.doubt(format!("the image {image} may bring its own configuration"), place);

@@ -9,6 +9,7 @@ mod disk;
 mod entrypoint;
 mod environment;
 mod mounted;
+mod options;
 mod program;
 mod proxy;
 mod redis;
@@ -24,8 +25,9 @@ pub use data::{Data, Volume};
 use disk::{Disk, Written};
 pub use environment::Variable;
 use mounted::File;
-use program::{Runs, Start};
+use program::Start;
 pub(crate) use proxy::Proxy;
+pub(crate) use script::{Runs, server_commands, with_arguments};
 use service_links::ServiceLinks;
 pub use tls::Tls;
 
@@ -203,7 +205,7 @@ impl Roles {
                 let files = mounted::files(set, &container);
                 let start = program::start(&links, &container, &environment, &files, &mut written);
                 let seen = Seen { container, environment, files, start };
-                let disk = Disk { container: &seen.container, mounted: &seen.files, written: &mut written };
+                let disk = Disk { container: Some(&seen.container), mounted: &seen.files, written: &mut written };
                 let stays = workload.lasts() && !seen.container.init;
                 match seen.start.runs {
                     Runs::Redis if stays => roles.redis.push(redis::redis(set, &seen, &disk)),

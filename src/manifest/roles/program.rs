@@ -6,17 +6,10 @@ use super::{
     entrypoint::{self, Entered},
     environment::{self, Variable},
     mounted::File,
-    script::{Launch, Reader, Word, unknown},
+    script::{Launch, Reader, Runs, Word, unknown},
     service_links::ServiceLinks,
 };
 use crate::manifest::{Container, Place, expand};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Runs {
-    Redis,
-    Sentinel,
-    Other,
-}
 
 /// A container's start.
 #[derive(Debug)]
@@ -104,7 +97,7 @@ pub(super) fn start(
         entrypoint::enter(container, [fields("command"), fields("args")].concat(), server, environment, files);
     // A container has it whatever its manifests say; a word of theirs cannot name it.
     known.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
-    let mut reader = Reader::new(Disk { container, mounted: files, written }, known, image_sets_variables(container));
+    let mut reader = Reader::new(Disk { container: Some(container), mounted: files, written }, known, image_sets_variables(container));
     reader.start(words);
     let hidden = reader
         .hidden
@@ -151,13 +144,4 @@ fn chosen(container: &Container<'_>, servers: Vec<Launch>) -> Option<Launch> {
     let is_sentinel = ports.contains(&26379) && !ports.contains(&6379);
     let rank = |server: &Launch| (!server.helps, (server.runs == Runs::Sentinel) == is_sentinel, !follows(server), server.arguments.len());
     servers.into_iter().max_by_key(rank)
-}
-
-/// The server that a program is.
-pub(super) fn kind(program: &str) -> Option<Runs> {
-    match program.rsplit('/').next().unwrap_or(program) {
-        "redis-server" | "valkey-server" | "keydb-server" | "redis-stack-server" | "redict-server" => Some(Runs::Redis),
-        "redis-sentinel" | "valkey-sentinel" | "redict-sentinel" => Some(Runs::Sentinel),
-        _ => None,
-    }
 }

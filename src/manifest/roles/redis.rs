@@ -14,7 +14,7 @@ fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     let mut config = Config::default();
     let open = |path: &str| disk.open(path);
     if seen.start.is_configured_by_image {
-        entrypoint::configure(&seen.environment, disk, &mut config);
+        entrypoint::configure(&seen.container, &seen.environment, disk, &mut config);
     }
     let Some(server) = &seen.start.server else { return config };
     let mut arguments = server.arguments.as_slice();

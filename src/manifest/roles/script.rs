@@ -5,9 +5,10 @@ mod command;
 mod output;
 mod text;
 
-use super::{disk::Disk, program::Runs};
+use super::disk::{Disk, Written};
 use crate::manifest::Place;
-use std::collections::BTreeMap;
+use command::kind;
+use std::{collections::BTreeMap, ops::Range};
 pub(super) use text::{CLOSE, OPEN, is_open, shown, unknown};
 use text::{Text, is_name};
 
@@ -23,6 +24,40 @@ const MAX_DEPTH: usize = 8;
 const MAX_COMMANDS: usize = 20_000;
 /// A text that grows beyond this is not followed: `A=$A$A` doubles it each time.
 const MAX_TEXT: usize = 1 << 20;
+
+/// What a container or a command starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Runs {
+    Redis,
+    Sentinel,
+    Other,
+}
+
+/// A command of a script that starts Redis or Sentinel, by its byte positions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServerCommand {
+    pub(crate) runs: Runs,
+    /// The word that names the server; the first word if none does.
+    pub(crate) program: Range<usize>,
+    /// The end of its last argument.
+    pub(crate) end: usize,
+}
+
+/// The commands of a script, or of one line of it, that start a server. Other files are not read, and all variables are unknown.
+pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
+    let mut written = Written::new();
+    let mut reader = Reader::new(Disk { container: None, mounted: &[], written: &mut written }, BTreeMap::new(), true);
+    reader.script(script, &Place::default(), Vec::new())
+}
+
+/// The script with these words at the end of each command that starts this server; `None` if no command does.
+pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<String> {
+    let mut edited = script.to_owned();
+    for command in server_commands(script).iter().rev().filter(|command| command.runs == runs) {
+        edited.insert_str(command.end, &format!(" {words}"));
+    }
+    (edited != script).then_some(edited)
+}
 
 /// A command by which a container may start Redis or Sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +101,8 @@ pub(super) struct Reader<'r> {
 #[derive(Default)]
 struct Command {
     words: Vec<Word>,
+    /// Where each word is written, before variables are filled in.
+    spans: Vec<Range<usize>>,
     input: Parts,
     /// The file that its output goes to, and whether it is added there.
     output: Option<(String, bool)>,
@@ -95,20 +132,25 @@ impl<'r> Reader<'r> {
         self.end(&mut Command { words, ..Command::default() }, false);
     }
 
-    /// Reads a script; `above` is the place of the line above its first.
-    fn script(&mut self, script: &str, above: &Place, arguments: Vec<Word>) {
+    /// Reads a script and returns its commands that start a server; `above` is the place of the line above its first.
+    fn script(&mut self, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
         if self.depth == MAX_DEPTH {
-            return;
+            return Vec::new();
         }
         self.depth += 1;
         let before = (std::mem::replace(&mut self.arguments, arguments), self.function.take());
-        self.commands(&mut Text::new(script, above));
+        let starts = self.commands(&mut Text::new(script, above));
         (self.arguments, self.function) = before;
         self.depth -= 1;
+        let located = |(runs, spans): (Runs, Vec<Range<usize>>)| {
+            let program = spans.iter().find(|span| kind(&script[(*span).clone()]).is_some()).or(spans.first())?;
+            Some(ServerCommand { runs, program: program.clone(), end: spans.last()?.end })
+        };
+        starts.into_iter().filter_map(located).collect()
     }
 
-    fn commands(&mut self, text: &mut Text<'_>) {
-        let mut command = Command::default();
+    fn commands(&mut self, text: &mut Text<'_>) -> Vec<(Runs, Vec<Range<usize>>)> {
+        let (mut command, mut starts) = (Command::default(), Vec::new());
         let mut brackets = 0_usize;
         while let Some(letter) = text.peek() {
             match letter {
@@ -133,7 +175,7 @@ impl<'r> Reader<'r> {
                 ')' if brackets > 0 => {
                     text.skip(1);
                     brackets -= 1;
-                    self.end(&mut command, false);
+                    starts.extend(self.end(&mut command, false));
                     command.words = vec![("}".to_owned(), text.place())];
                 }
                 '&' | '|' => {
@@ -142,16 +184,21 @@ impl<'r> Reader<'r> {
                         text.skip(1);
                     }
                     command.background = letter == '&' && !is_double;
-                    self.end(&mut command, letter == '|' && !is_double);
+                    starts.extend(self.end(&mut command, letter == '|' && !is_double));
                 }
                 '\n' | ';' | ')' => {
                     text.skip(1);
-                    self.end(&mut command, false);
+                    starts.extend(self.end(&mut command, false));
                 }
-                _ => self.word(text, &mut command.words),
+                _ => {
+                    let start = text.offset();
+                    self.word(text, &mut command.words);
+                    command.spans.extend(text.span_from(start));
+                }
             }
         }
-        self.end(&mut command, false);
+        starts.extend(self.end(&mut command, false));
+        starts
     }
 
     /// `NAME=(…)` or `NAME+=(…)`, from the bracket on.
@@ -351,6 +398,7 @@ impl<'r> Reader<'r> {
         let descriptor = descriptor.filter(|digit| command.words.last().is_some_and(|(word, _)| *word == digit.to_string()));
         if descriptor.is_some() {
             command.words.pop();
+            command.spans.pop();
         }
         let is_error = descriptor.is_some_and(|number| number != '1');
         if text.takes("<<<") {
@@ -385,12 +433,12 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// A command is complete; `pipes` where the next one reads what it prints.
-    fn end(&mut self, command: &mut Command, pipes: bool) {
-        let Command { words, input, output, background } = std::mem::take(command);
+    /// A command is complete; `pipes` where the next one reads what it prints. Returns the server that it starts, and its spans.
+    fn end(&mut self, command: &mut Command, pipes: bool) -> Option<(Runs, Vec<Range<usize>>)> {
+        let Command { words, spans, input, output, background } = std::mem::take(command);
         self.read += 1;
-        let Some((_, place)) = words.first().cloned().filter(|_| self.read <= MAX_COMMANDS) else { return };
-        let is_read = pipes || output.is_some();
+        let (_, place) = words.first().cloned().filter(|_| self.read <= MAX_COMMANDS)?;
+        let (is_read, known_servers) = (pipes || output.is_some(), self.servers.len());
         let mut printed = self.run(words, input, background);
         if is_read && (printed.is_empty() || printed.iter().map(|(text, _)| text.len()).sum::<usize>() > MAX_TEXT) {
             printed = vec![(unknown("(…)") + "\n", place)];
@@ -400,6 +448,7 @@ impl<'r> Reader<'r> {
             None if pipes => command.input = printed,
             None => self.printed.last_mut().into_iter().for_each(|all| all.extend(printed.clone())),
         }
+        self.servers.get(known_servers).map(|server| (server.runs, spans))
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut lines: Vec<String> = lines.iter().map(|line| line.strip_suffix(';').unwrap_or(line).to_owned()).collect();
     lines.insert(0, "# Follow the master that the Sentinels name, if any of them is up.".into());
     let edits = |(line, place): &(String, Place)| {
-        [Facts::append(line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
+        [facts.append(server, line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
     };
     Some(starts.iter().flat_map(edits).collect())
 }

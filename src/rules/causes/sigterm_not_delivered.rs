@@ -1,7 +1,7 @@
 //! SIGTERM does not reach Redis.
 
 use crate::{
-    manifest::Edit,
+    manifest::{Edit, roles::server_commands},
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     verdict::{finding::Finding, survival::Cause},
 };
@@ -47,7 +47,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let starts = facts.script_lines(&facts.redis.server).into_iter().chain(facts.start_line(&facts.redis.server));
     let with_exec = starts.filter(|(line, _)| !line.contains("exec ")).map(|(line, place)| {
-        let program = line.split([' ', ';']).find(|word| word.ends_with("-server"))?;
+        let program = &line[server_commands(&line).into_iter().next()?.program];
         Some(Edit::replace(&place, "", program, format!("exec {program}")))
     });
     with_exec.collect()

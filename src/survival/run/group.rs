@@ -69,9 +69,7 @@ fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
     let redis = &plan.redis.server;
     let container = Container::deserialize(plan.set.get(&redis.id.workload)?.at(&redis.id.pointer)?).ok()?;
     let script = [container.command, container.args].into_iter().flatten().flatten().collect::<Vec<_>>().join("\n");
-    let mut commands = script.split(['\n', '&', ';']).map(|command| command.trim().trim_start_matches("exec "));
-    let starts = commands
-        .any(|command| command.starts_with("redis-sentinel ") || command.starts_with("redis-server ") && command.contains("--sentinel"));
+    let starts = roles::server_commands(&script).iter().any(|command| command.runs == roles::Runs::Sentinel);
     let sentinel = roles::Server { port: 26379, tls: None, services: Vec::new(), config: roles::Config::default(), ..redis.clone() };
     (starts && plan.roles.sentinels.is_empty()).then_some(sentinel)
 }

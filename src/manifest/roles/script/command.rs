@@ -1,10 +1,7 @@
 //! What the commands of start scripts do, as far as it decides on a server.
 
-use super::{Launch, Parts, Reader, Word, assigned, is_name, is_open, output, shown, unknown};
-use crate::manifest::{
-    Place,
-    roles::program::{Runs, kind},
-};
+use super::{Launch, Parts, Reader, Runs, Word, assigned, is_name, is_open, output, shown, unknown};
+use crate::manifest::Place;
 
 /// Programs that start the one that they are given, with the number of words before it that are no options: a user, a time.
 const STARTERS: &[(&str, usize)] = &[
@@ -156,7 +153,9 @@ impl Reader<'_> {
         if parts.is_none() && must_be {
             self.hidden.push((shown(&path), place));
         }
-        parts.iter().flatten().for_each(|(text, above)| self.script(text, above, words.clone()));
+        for (text, above) in parts.iter().flatten() {
+ self.script(text, above, words.clone());
+}
         parts.is_some()
     }
 
@@ -204,4 +203,13 @@ fn started(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
         words.drain(..1 + usize::from(has_value));
     }
     words
+}
+
+/// The server that a program is.
+pub(super) fn kind(program: &str) -> Option<Runs> {
+    match program.rsplit('/').next().unwrap_or(program) {
+        "redis-server" | "valkey-server" | "keydb-server" | "redis-stack-server" | "redict-server" => Some(Runs::Redis),
+        "redis-sentinel" | "valkey-sentinel" | "redict-sentinel" => Some(Runs::Sentinel),
+        _ => None,
+    }
 }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::manifest::{
     Container, ManifestSet, Workload,
-    roles::{disk::Written, mounted::File},
+    roles::mounted::File,
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
@@ -17,7 +17,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
     let files = files.map(|(path, content)| File { path: path.into(), content: content.into(), place: Place::of_file("file"), from: None });
     let mut written = Written::new();
     let known = BTreeMap::from([("PASSWORD".to_owned(), "p w".to_owned()), ("CLUSTER".to_owned(), unknown("CLUSTER"))]);
-    let mut reader = Reader::new(Disk { container: &container, mounted: &files, written: &mut written }, known, image_sets);
+    let mut reader = Reader::new(Disk { container: Some(&container), mounted: &files, written: &mut written }, known, image_sets);
     let place = Place { line: 10, ..Place::of_file("manifest") };
     reader.start(["sh", "-c", script, "name", "redis-server", "/a b"].map(|word| (word.to_owned(), place.clone())).to_vec());
     (reader.servers, reader.hidden.into_iter().map(|(what, _)| what).collect())
@@ -169,3 +169,21 @@ fn no_script_makes_it_stumble() {
         assert!(servers.iter().flat_map(|server| &server.arguments).all(|(word, _)| word.len() < 1 << 22));
     }
 }
+
+    proptest! {
+        #![proptest_config(crate::seeded(256))]
+
+        #[test]
+        fn arguments_go_to_each_start_and_nowhere_else(
+            before in select(vec!["", "if [ $A = 'a;b' ]; then ", "echo starting redis-server && ", "until getent hosts redis-sentinel; do sleep 1; done; ", "*-0) "]),
+            arguments in vec(select(vec![" --save ''", " \"a; #b\"", " $(echo $A | cut -c1-9)", " 2>&1 -", " a\\;b", " ä#b"]), 0..4),
+            starts in select(vec![&["exec"][..], &["exec", "A=b exec"], &["exec gosu redis"]]),
+            after in select(vec!["", " 2>&1", " \\", "; fi", " ;;", " &", " | tee log", " || exit 1", " # a; redis-server"]),
+        ) {
+            let line = |more: &str| {
+                let starts: Vec<String> = starts.iter().map(|start| format!("{start} redis-server{}{more}", arguments.concat())).collect();
+                format!("{before}{}{after}", starts.join("; else "))
+            };
+            prop_assert_eq!(with_arguments(&line(""), Runs::Redis, "--new yes"), Some(line(" --new yes")));
+        }
+    }

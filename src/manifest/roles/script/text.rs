@@ -1,6 +1,7 @@
 //! A script's text with the place at which it is read, and what stands in it for something unknown.
 
 use crate::manifest::Place;
+use std::ops::Range;
 
 /// What stands for the dollar sign of something that only the running container knows; its text goes on to [`CLOSE`].
 pub(in crate::manifest::roles) const OPEN: char = '\u{1}';
@@ -61,6 +62,16 @@ impl<'t> Text<'t> {
 
     pub(super) fn place(&self) -> Place {
         Place { line: self.above.line + self.line, ..self.above.clone() }
+    }
+
+    pub(super) fn offset(&self) -> usize {
+        self.at
+    }
+
+    /// What was read since `start`, without a line continuation at its end; `None` if nothing else was read.
+    pub(super) fn span_from(&self, start: usize) -> Option<Range<usize>> {
+        let word = self.all[start..self.at].trim_end_matches(['\\', '\n']);
+        (!word.is_empty()).then_some(start..start + word.len())
     }
 
     pub(super) fn peek(&self) -> Option<char> {
