@@ -3,7 +3,7 @@
 use super::{
     ManifestSet, Object, Roles, Workload, files, is_built_in,
     json::{every_text, map},
-    pointer, sources, yaml,
+    pointer, yaml,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, path::Path, sync::Arc};
@@ -145,11 +145,6 @@ fn is_persistence_variable(line: &str) -> bool {
     let name = line.split('=').next().unwrap_or_default();
     name.split('_')
         .any(|word| ["AOF", "APPENDONLY", "APPENDFSYNC"].contains(&word) || mentions_redis(name) && ["SAVE", "RDB"].contains(&word))
-}
-
-/// Whether the files that a path is made from say something about a Redis server.
-pub(super) fn leads_to_redis(path: &Path) -> bool {
-    has_redis_below(path) || sources(&Path::new(".").join(path)).iter().any(|source| has_redis_below(source))
 }
 
 fn is_of_redis(object: &Object) -> bool {

@@ -4,7 +4,7 @@ use super::{ManifestError, Object, Place, files};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
@@ -105,6 +105,22 @@ pub(super) fn without_report(text: &str) -> Cow<'_, str> {
         bare.push('\n');
     }
     Cow::Owned(bare)
+}
+
+/// What Helm reads of a chart's folder. It reads no other file of values unless a flag names it.
+pub(super) fn chart_files(chart: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(Path::new(".").join(chart)).into_iter().flatten().flatten().map(|entry| files::normal(&entry.path()));
+    let is_read = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
+        Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
+        name => !files::is_manifest_name(path) && !name.is_some_and(|name| path.is_dir() && has_only_values(path, name)),
+    };
+    entries.filter(is_read).collect()
+}
+
+/// Whether a folder of a chart holds values for environments or tests, and nothing that its templates read.
+fn has_only_values(folder: &Path, name: &str) -> bool {
+    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    !["templates", "charts", "crds", "files"].contains(&name) && entries.all(|path| path.is_dir() || files::is_manifest_name(&path))
 }
 
 #[cfg(test)]

@@ -1,15 +1,14 @@
 //! Finds the files that a manifest set is made from, without rendering it.
 
 use super::{
-    compose, files,
+    Object, compose, concern::has_redis_below, files, helm,
     kustomization::Kustomization,
     plan::{Plan, plan},
-    release::{Declared, Release, chart_of_values, declared, helmfiles_in, may_declare, of_kustomization},
+    release::{Declared, Release, chart_of_values, declarations, helmfiles_in, may_declare, of_kustomization},
     yaml,
 };
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -44,21 +43,15 @@ pub(super) fn sources_of_plan(path: &Path, plan: Plan) -> BTreeSet<PathBuf> {
 }
 
 fn chart_with_dependencies(chart: &Path) -> impl Iterator<Item = PathBuf> {
-    Release::of_folder(chart).paths().flat_map(|chart| of_chart(&chart)).collect::<Vec<_>>().into_iter()
+    Release::of_folder(chart).paths().flat_map(|chart| helm::chart_files(&chart)).collect::<Vec<_>>().into_iter()
 }
 
-/// What Helm reads of a chart's folder. It reads no other file of values unless it is told to.
-pub(super) fn of_chart(chart: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(Path::new(".").join(chart)).into_iter().flatten().flatten().map(|entry| files::normal(&entry.path()));
-    let is_read = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
-        Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
-        name => !files::is_manifest_name(path) && !name.is_some_and(|name| path.is_dir() && has_only_values(path, name)),
-    };
-    entries.filter(is_read).collect()
+/// Whether the files that a path is made from say something about a Redis server.
+fn leads_to_redis(path: &Path) -> bool {
+    has_redis_below(path) || sources(&Path::new(".").join(path)).iter().any(|source| has_redis_below(source))
 }
 
-/// Whether a folder of a chart holds values for environments or tests, and nothing that its templates read.
-fn has_only_values(folder: &Path, name: &str) -> bool {
-    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    !["templates", "charts", "crds", "files"].contains(&name) && entries.all(|path| path.is_dir() || files::is_manifest_name(&path))
+/// The releases among these objects and in these helmfiles.
+pub(super) fn declared(objects: &[Object], helmfiles: &[PathBuf]) -> Vec<Declared> {
+    declarations(objects, helmfiles, leads_to_redis)
 }

@@ -101,6 +101,19 @@ fn no_file_of_gate_or_fix_imports_itself_through_others() {
 }
 
 #[test]
+fn no_part_of_manifest_imports_itself_through_others() {
+    for (folder, prefix, from, to) in [
+        ("src/manifest", "manifest::", "load", "release"),
+        ("src/manifest/roles", "roles::", "program", "script"),
+        ("src/manifest/release", "release::", "decider", "install"),
+    ] {
+        let graph = imports(folder, &["super::", prefix]);
+        assert!(reached(from, &graph).contains(to), "the imports were not read: {graph:?}");
+        assert!(circle(&graph).is_empty(), "these parts of {folder} import each other in a circle: {:?}", circle(&graph));
+    }
+}
+
+#[test]
 fn the_picture_of_the_imports_is_drawn_from_the_code() {
     let _alone = PAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let page = read("ARCHITECTURE.md");

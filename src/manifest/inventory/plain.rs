@@ -6,7 +6,7 @@ use crate::manifest::{
     concern::{is_about_redis, mentions_redis},
     files,
     plan::{Plan, hints_at_redis},
-    release::declared,
+    sources::declared,
     untested,
 };
 use std::{

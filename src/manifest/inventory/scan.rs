@@ -14,7 +14,7 @@ use crate::manifest::{
     concern::is_compose,
     files,
     plan::{Plan, of_chart},
-    release::{Declared, declared, helmfiles_in, is_helmfile, may_declare},
+    release::{Declared, helmfiles_in, is_helmfile, may_declare}, sources::declared,
     yaml,
 };
 use std::{

@@ -8,13 +8,9 @@ use super::{
 use crate::manifest::{ManifestSet, Object, Place, Roles, pointer};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tokio::sync::Mutex;
 
 /// The most values that are tried for one field. Each costs a run of Helm.
 const MAX_PROBES: usize = 24;
-
-/// The objects with the value at a pointer changed; `None` if Helm refuses that.
-pub(super) type Probes = Mutex<BTreeMap<String, Option<ManifestSet>>>;
 
 /// The value that decides a field.
 #[derive(Debug)]

@@ -6,9 +6,8 @@ use super::{
 };
 use crate::manifest::{
     Object, Place,
-    concern::{below_redis, leads_to_redis, mentions_redis},
-    files, json,
-    sources::of_chart,
+    concern::{below_redis, mentions_redis},
+    files, helm, json,
 };
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -29,6 +28,8 @@ pub(in crate::manifest) struct Declared {
     pub(in crate::manifest) place: Place,
     /// Its name, chart or values mention a Redis.
     pub(in crate::manifest) suggests_redis: bool,
+    /// The folders of the repository that it names.
+    folders: Vec<PathBuf>,
     /// What the declaration says, as JSON.
     written: String,
     /// The files of the objects that it refers to, and the values files of one that cannot be read.
@@ -60,18 +61,22 @@ pub(in crate::manifest) fn may_declare(text: &str) -> bool {
     ["helm.toolkit.fluxcd.io", "kustomize.toolkit.fluxcd.io", "argoproj.io", "helm.cattle.io"].iter().any(|group| text.contains(group))
 }
 
-/// The releases among these objects and in these helmfiles.
-pub(in crate::manifest) fn declared(objects: &[Object], helmfiles: &[PathBuf]) -> Vec<Declared> {
+/// The releases among these objects and in these helmfiles. `leads_to_redis` reads the folder of a release that cannot be rendered.
+pub(in crate::manifest) fn declarations(objects: &[Object], helmfiles: &[PathBuf], leads_to_redis: fn(&Path) -> bool) -> Vec<Declared> {
     let of_object = |object: &Object| match (object.group(), object.kind()) {
         ("helm.toolkit.fluxcd.io", "HelmRelease") => vec![flux::read(object, objects)],
-        ("kustomize.toolkit.fluxcd.io", "Kustomization") => flux::read_kustomization(object).into_iter().collect(),
+        ("kustomize.toolkit.fluxcd.io", "Kustomization") => flux::read_kustomization(object, leads_to_redis).into_iter().collect(),
         ("argoproj.io", "Application") => argo::read(object),
         ("argoproj.io", kind @ "ApplicationSet") | ("helm.cattle.io", kind @ "HelmChart") => {
             vec![Declared::new(kind, object.name(), object, "/spec", Err(format!("this kind is not rendered here; {RENDER_IT}")))]
         }
         _ => Vec::new(),
     };
-    objects.iter().flat_map(of_object).chain(helmfiles.iter().flat_map(|file| helmfile::read(file))).collect()
+    let mut all: Vec<Declared> = objects.iter().flat_map(of_object).chain(helmfiles.iter().flat_map(|file| helmfile::read(file))).collect();
+    for declared in all.iter_mut().filter(|declared| declared.installs.is_err() && !declared.suggests_redis) {
+        declared.suggests_redis = declared.folders.iter().any(|folder| leads_to_redis(folder));
+    }
+    all
 }
 
 impl Declared {
@@ -82,7 +87,7 @@ impl Declared {
         let chart = fields.iter().find(|field| object.str_at(field).is_some());
         let folders =
             chart.into_iter().filter(|field| !field.ends_with("/name")).cloned().chain([format!("{at}/template/spec/source/path")]);
-        let mut folders = folders
+        let folders = folders
             .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?))
             .filter(|path| crate::trust::is_inside(path));
         let is_remote_redis =
@@ -93,9 +98,9 @@ impl Declared {
             place: object.place_of(chart.map_or(at, String::as_str)),
             suggests_redis: mentions_redis(name)
                 || is_remote_redis
-                || installs.is_err() && folders.any(|path| leads_to_redis(&path))
                 || chart.is_some_and(|field| mentions_redis(json::text(&object.json, field)))
                 || !below_redis(&part).is_empty(),
+            folders: folders.collect(),
             written: part.to_string(),
             referred: if installs.is_ok() { Vec::new() } else { values_files(&object.place.file, &part) },
             installs,
@@ -119,7 +124,7 @@ impl Declared {
     /// The files and folders that its chart and values are made from. A folder of manifests is a set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
         let paths = if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
-        let paths = paths.into_iter().flat_map(|path| if path.join("Chart.yaml").is_file() { of_chart(&path) } else { vec![path] });
+        let paths = paths.into_iter().flat_map(|path| if path.join("Chart.yaml").is_file() { helm::chart_files(&path) } else { vec![path] });
         paths.chain(self.referred.iter().cloned()).map(|path| files::normal(&path)).collect()
     }
 

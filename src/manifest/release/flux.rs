@@ -6,13 +6,13 @@ use super::{
 };
 use crate::manifest::{
     Object,
-    concern::{leads_to_redis, mentions_redis},
+    concern::mentions_redis,
     files,
     json::{self, list, text},
     pointer,
 };
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 struct Reader<'o> {
     release: &'o Object,
@@ -30,7 +30,7 @@ pub(super) fn read(release: &Object, set: &[Object]) -> Declared {
 
 /// A Flux `Kustomization` with a path in this tree. Its patches and variables are not applied, so it is untested if they may change what a
 /// Redis keeps.
-pub(super) fn read_kustomization(kustomization: &Object) -> Option<Declared> {
+pub(super) fn read_kustomization(kustomization: &Object, leads_to_redis: fn(&Path) -> bool) -> Option<Declared> {
     let spec = &kustomization.json["spec"];
     let changes = format!("{}{}", spec["patches"], spec["postBuild"]["substitute"]).to_lowercase();
     let path = repository::path(&kustomization.place.file, text(spec, "/path"));

@@ -2,7 +2,6 @@
 
 use super::{
     ChartOptions, Declared, Folder, Installs, Release,
-    decider::Probes,
     render::{Prepared, default_namespace},
 };
 use crate::{
@@ -11,12 +10,16 @@ use crate::{
 };
 use futures::{StreamExt as _, stream};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
+use tokio::sync::Mutex;
 
 /// Releases that are pulled and rendered at the same time.
 const AT_ONCE: usize = 8;
+
+/// The objects with the value at a pointer changed; `None` if Helm refuses that.
+type Probes = Mutex<BTreeMap<String, Option<ManifestSet>>>;
 
 /// What became of the releases of a set.
 #[derive(Debug, Default)]

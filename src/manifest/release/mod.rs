@@ -15,7 +15,7 @@ mod values;
 
 use super::{Place, files, yaml};
 pub(crate) use decider::addressed;
-pub(super) use declared::{Declared, Folder, Installs, declared, may_declare};
+pub(super) use declared::{Declared, Folder, Installs, declarations, may_declare};
 pub(super) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use install::Releases;
 pub(super) use kustomize::read as of_kustomization;

@@ -1,6 +1,6 @@
 //! Redis's configuration: files with what they include, then arguments, the later line winning.
 
-use super::script::{CLOSE, OPEN, is_open, shown, unknown};
+use super::unresolved::{CLOSE, OPEN, is_open, shown, unknown};
 use crate::manifest::Place;
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
 //! Files that a container finds at its start: mounted ones, and those that scripts have written.
 
-use super::{
-    mounted::{self, File},
-    script::Parts,
-};
-use crate::manifest::Container;
+use super::mounted::{self, File};
+use crate::manifest::{Container, Place};
 use std::collections::BTreeMap;
+
+/// Parts of a file or of what a command prints, each with the place of the line above its first.
+pub(super) type Parts = Vec<(String, Place)>;
 
 /// What the scripts of a pod have written: by volume and path within it, or by container and path.
 pub(super) type Written = BTreeMap<String, Parts>;

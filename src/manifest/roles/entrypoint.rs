@@ -4,7 +4,7 @@ use super::{
     Config, Variable,
     disk::Disk,
     mounted::File,
-    script::{Word, unknown},
+    script::Word, unresolved::unknown,
 };
 use crate::manifest::{Container, Family, Place};
 

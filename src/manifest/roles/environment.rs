@@ -1,6 +1,6 @@
 //! The environment of a container as Kubernetes would make it, and where each value is written.
 
-use super::script::unknown;
+use super::unresolved::unknown;
 use crate::manifest::{Container, Index, Object, ObjectKey, Place, expand, pointer, yaml::binary};
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -16,6 +16,7 @@ mod redis;
 mod script;
 mod service_links;
 mod tls;
+mod unresolved;
 
 use super::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place};
 pub use around::ServicePort;

@@ -6,7 +6,7 @@ use super::{
     entrypoint::{self, Entered},
     environment::{self, Variable},
     mounted::File,
-    script::{Launch, Reader, Runs, Word, unknown},
+    script::{Launch, Reader, Runs, Word}, unresolved::unknown,
     service_links::ServiceLinks,
 };
 use crate::manifest::{Container, Place, expand};

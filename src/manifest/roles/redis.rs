@@ -4,7 +4,7 @@ use super::{
     Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around, conf, data,
     disk::Disk,
     entrypoint, environment, mounted,
-    script::{is_open, shown, unknown},
+    unresolved::{is_open, shown, unknown},
 };
 use crate::manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload};
 use serde_json::Value;

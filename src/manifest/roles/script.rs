@@ -5,15 +5,11 @@ mod command;
 mod output;
 mod text;
 
-use super::disk::{Disk, Written};
+use super::{disk::{Disk, Parts, Written}, unresolved::{CLOSE, OPEN, is_open, shown, unknown}};
 use crate::manifest::Place;
 use command::kind;
 use std::{collections::BTreeMap, ops::Range};
-pub(super) use text::{CLOSE, OPEN, is_open, shown, unknown};
 use text::{Text, is_name};
-
-/// Parts of a file or of what a command prints, each with the place of the line above its first.
-pub(super) type Parts = Vec<(String, Place)>;
 
 /// A word and where it is written.
 pub(super) type Word = (String, Place);

@@ -1,27 +1,7 @@
-//! A script's text with the place at which it is read, and what stands in it for something unknown.
+//! A script's text with the place at which it is read.
 
 use crate::manifest::Place;
 use std::ops::Range;
-
-/// What stands for the dollar sign of something that only the running container knows; its text goes on to [`CLOSE`].
-pub(in crate::manifest::roles) const OPEN: char = '\u{1}';
-/// Where the text of something unknown ends.
-pub(in crate::manifest::roles) const CLOSE: char = '\u{2}';
-
-/// The text that stands for something unknown.
-pub(in crate::manifest::roles) fn unknown(what: &str) -> String {
-    format!("{OPEN}{}{CLOSE}", what.replace([OPEN, CLOSE], ""))
-}
-
-/// Whether a part of a text is known to the running container only.
-pub(in crate::manifest::roles) fn is_open(text: &str) -> bool {
-    text.contains(OPEN)
-}
-
-/// A text as a person would write it.
-pub(in crate::manifest::roles) fn shown(text: &str) -> String {
-    text.replace(OPEN, "$").replace(CLOSE, "")
-}
 
 /// Whether a variable may be called so.
 pub(super) fn is_name(text: &str) -> bool {
