@@ -11,8 +11,7 @@ use crate::{
     case::order,
     evidence::Store,
     report::Event,
-    steps::{Failure, World, nearest, within_scenario},
-    survival::check::STALLED,
+    steps::{Circumstance, Failure, World, nearest, within_scenario},
     traffic::Progress,
     verdict::{Outcome, ScenarioResult, StepResult},
     wait::{Waiting, pause, watched},
@@ -144,8 +143,10 @@ impl Runner {
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let is_due_to = |circumstance| failure.as_ref().is_some_and(|failure| failure.is_due_to(circumstance));
+        let old_do_not_run = is_due_to(Circumstance::OldManifestsDoNotRun);
         let stalled = match &outcome {
-            Outcome::Broken { message, .. } if attempt.stalled.is_none() && message.contains(STALLED) => Some(message.clone()),
+            Outcome::Broken { message, .. } if attempt.stalled.is_none() && is_due_to(Circumstance::Stall) => Some(message.clone()),
             _ => None,
         };
         let again = stalled.is_some() || failure.is_some() && world.has_crashing_exporter().await && attempt.number == 1;
@@ -176,6 +177,9 @@ impl Runner {
         result.fixtures = world.fixtures();
         result.history = world.history().map(Box::new);
         result.survival = world.survival(&result).map(Box::new);
+        if let Some(survival) = &mut result.survival {
+            survival.details.old_do_not_run = old_do_not_run;
+        }
         self.store.redact(&mut result);
         if let Err(error) = evidence.finish(&result).await
             // A proof that cannot be shown is none, but a violation stays one.

@@ -276,7 +276,7 @@ mod tests {
         let mut survival = Survival::sample(Event::Failover, Fate::Loses, None).with("a", Severity::Error, secret);
         survival.details.stalled = Some(secret.into());
         survival.details.findings[0].evidence.push(secret.into());
-        survival.details.findings[0].fix = Some(Fix { text: secret.into(), verified: false, safe_for_existing_data: true });
+        survival.details.findings[0].fix = Some(Fix { text: secret.into(), verified: false, safe_for_existing_data: true, kind: None });
         let mut result = ScenarioResult { retried: Some(secret.into()), ..Verdict::of_events([survival]).scenarios.remove(0) };
         let redactor = Redactor::default();
         redactor.secret(secret.as_bytes());

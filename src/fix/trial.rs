@@ -3,7 +3,6 @@
 use crate::{
     problem::Problem,
     selection::child_report::Report,
-    survival::OLD_DO_NOT_RUN,
     verdict::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
@@ -112,10 +111,9 @@ impl Trial {
 
     /// For a trial of the upgrade: why the rollout endangers existing data, and what to do. Empty if it is safe.
     pub(super) fn migration(&self, fixed: &Finding) -> Vec<String> {
-        let has_no_data = |scenario: &ScenarioResult| step_and_message(&scenario.outcome).1.starts_with(OLD_DO_NOT_RUN);
-        let mut results = self.verdict.events().filter(|(scenario, _)| !has_no_data(scenario));
+        let mut results = self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
         // An upgrade that was not tried shows nothing.
-        let has_results = self.verdict.events().next().is_some() || self.verdict.scenarios.iter().any(has_no_data);
+        let has_results = self.verdict.events().next().is_some() || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
         let keeps_data = results.all(|(_, result)| result.acknowledged > 0 && !result.loses() && !result.stays_down());
         if has_results && keeps_data && !self.has("update-refused") {
             return Vec::new();

@@ -5,7 +5,7 @@ use crate::{
     rules::{Rule, logs},
     survival::{Event, Severity, view::View},
     verdict::{
-        finding::{Basis, Finding, Fix},
+        finding::{Basis, Finding, Fix, FixKind},
         survival::Cause,
     },
 };
@@ -21,6 +21,7 @@ pub(super) struct Explanation {
     pub(super) evidence: Vec<String>,
     /// Replaces the rule's usual fix.
     pub(super) fix: Option<String>,
+    pub(super) fix_kind: Option<FixKind>,
     pub(super) endangers_data: bool,
     pub(super) predicted: bool,
     /// No run could pass with it, so `check` reports an error.
@@ -62,6 +63,10 @@ impl Explanation {
 
     pub(super) fn fix(self, text: impl Into<String>) -> Self {
         Self { fix: Some(text.into()), ..self }
+    }
+
+    pub(super) fn fixed_by(self, kind: FixKind) -> Self {
+        Self { fix_kind: Some(kind), ..self }
     }
 
     pub(super) fn endangers_data(self) -> Self {
@@ -109,7 +114,7 @@ impl Explanation {
             evidence: self.evidence,
             values_key: None,
             accepted: None,
-            fix: (!fix.is_empty()).then_some(Fix { text: fix, verified: false, safe_for_existing_data: !self.endangers_data }),
+            fix: (!fix.is_empty()).then_some(Fix { text: fix, verified: false, safe_for_existing_data: !self.endangers_data, kind: self.fix_kind }),
         }
     }
 }

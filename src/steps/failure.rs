@@ -20,6 +20,16 @@ pub struct Failure {
     findings: Box<[Finding]>,
     /// The fault is not one that the guarantee is about.
     is_blocked: bool,
+    circumstance: Option<Circumstance>,
+}
+
+/// Why a failure says nothing about the manifests under test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Circumstance {
+    /// The machine stalled, so the scenario runs once more.
+    Stall,
+    /// An upgrade has no data to keep.
+    OldManifestsDoNotRun,
 }
 
 #[derive(Clone, Debug)]
@@ -83,7 +93,7 @@ impl Failure {
     }
 
     fn of(why: Why) -> Self {
-        Self { why, places: Vec::new(), cause: None, findings: Box::default(), is_blocked: false }
+        Self { why, places: Vec::new(), cause: None, findings: Box::default(), is_blocked: false, circumstance: None }
     }
 
     /// The same violation with the causes that the rules found. Their lines replace any other.
@@ -109,6 +119,22 @@ impl Failure {
 
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_blocked
+    }
+
+    #[must_use]
+    pub(crate) fn due_to(self, circumstance: Option<Circumstance>) -> Self {
+        Self { circumstance: circumstance.or(self.circumstance), ..self }
+    }
+
+    pub(crate) fn is_due_to(&self, circumstance: Circumstance) -> bool {
+        self.circumstance == Some(circumstance)
+    }
+
+    /// As [`Self::undecided_if`], where the reason is a stall of the machine.
+    #[must_use]
+    pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
+        let circumstance = (self.is_violation() && stall.is_some()).then_some(Circumstance::Stall);
+        self.undecided_if(stall).due_to(circumstance)
     }
 
     /// The manifests do not contain what the promise is about: `no container runs Sentinel`. A field that is missing in a workload that is
@@ -160,7 +186,7 @@ impl Failure {
 
     fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
         match (&self.why, doubt) {
-            (Why::Violated(seen), Some(doubt)) => Self { places: self.places, ..Self::of(instead(format!("{doubt}; {seen}"))) },
+            (Why::Violated(seen), Some(doubt)) => Self { why: instead(format!("{doubt}; {seen}")), cause: None, findings: Box::default(), ..self },
             _ => self,
         }
     }

@@ -19,6 +19,7 @@ mod survival;
 mod words;
 mod world;
 
+pub(crate) use failure::Circumstance;
 pub use failure::{Failure, Step, within_scenario};
 pub(crate) use phrase::nearest;
 pub use phrase::{Phrase, phrases};

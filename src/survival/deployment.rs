@@ -26,8 +26,6 @@ use std::{
 /// A pod that is gone or frozen must not hold up the poll of the others for long.
 pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
 
-/// The state of a pod that the scheduler has neither placed nor refused.
-pub(super) const UNSCHEDULED: &str = "it is not scheduled";
 
 /// A Redis or Sentinel container of the manifests.
 pub(crate) struct Server {
@@ -188,7 +186,7 @@ impl Deployment {
         } else if let Some(refused) = condition("PodScheduled").filter(|scheduled| scheduled.status == "False") {
             State::Unschedulable(refused.message.clone().unwrap_or_default())
         } else if member.node.is_empty() {
-            State::Silent(UNSCHEDULED.into())
+            State::Unscheduled
         } else if let Some(obstacle) = obstacle(&pod.json, &id.name) {
             if obstacle.is_crash_loop() { State::Crashing(obstacle.words) } else { State::Broken(obstacle.words) }
         } else if let Some(exit) = state.and_then(|state| state.terminated.as_ref()).filter(|_| has_ended(status) && !member.terminating) {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 /// The record of one event. Times are milliseconds since the run began.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,8 +25,7 @@ pub(crate) struct Observation {
     pub(crate) formed_cluster: bool,
     /// The name and log of a Job that should have formed it.
     pub(crate) failed_job: Option<(String, Log)>,
-    /// How clients connect: `Service redis`, `the Sentinels`.
-    pub(crate) route: String,
+    pub(crate) route: ClientRoute,
     /// The deployment before the event.
     pub(crate) before: Settling,
     /// The deployment at the end.
@@ -49,6 +48,55 @@ pub(crate) struct Observation {
     pub(crate) stall: Option<String>,
     pub(crate) upgrade: Option<Upgrade>,
     pub(crate) capacity: Option<Capacity>,
+}
+
+/// How clients connect. A recording holds it as the text that reports show.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub(crate) enum ClientRoute {
+    /// No client was started.
+    #[default]
+    None,
+    Service(String),
+    /// The name of the proxy's Service.
+    Proxy(String),
+    Sentinels,
+    Cluster,
+    Pods,
+}
+
+impl ClientRoute {
+    /// The Service that leads straight to Redis.
+    pub(crate) fn service(&self) -> Option<&str> {
+        if let Self::Service(name) = self { Some(name) } else { None }
+    }
+}
+
+impl fmt::Display for ClientRoute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::None => Ok(()),
+            Self::Service(name) => write!(f, "Service {name}"),
+            Self::Proxy(name) => write!(f, "the proxy behind Service {name}"),
+            Self::Sentinels => f.write_str("the Sentinels"),
+            Self::Cluster => f.write_str("the cluster's redirects"),
+            Self::Pods => f.write_str("the pod's address"),
+        }
+    }
+}
+
+impl From<ClientRoute> for String {
+    fn from(route: ClientRoute) -> Self {
+        route.to_string()
+    }
+}
+
+impl From<String> for ClientRoute {
+    fn from(text: String) -> Self {
+        let name = text.rsplit(' ').next().unwrap_or_default();
+        let all = [Self::Service(name.into()), Self::Proxy(name.into()), Self::Sentinels, Self::Cluster, Self::Pods];
+        all.into_iter().find(|route| route.to_string() == text).unwrap_or_default()
+    }
 }
 
 /// What only the event `upgrade` records. The observation's `before` and `shards` are of the old manifests, its `after` of the new.

@@ -102,6 +102,8 @@ pub(crate) struct Checked {
     pub(crate) symptoms: Vec<Symptom>,
     /// Why the observation gives no verdict.
     pub(crate) undecided: Option<String>,
+    /// The reason is a stall of the machine.
+    pub(crate) stalled: bool,
 }
 
 /// Something that went wrong. The checker decides how much it matters; rules find its cause.

@@ -137,7 +137,7 @@ impl View {
                 State::Crashing(_) | State::Broken(_) => (ProblemKind::Crash, member.to_string()),
                 State::Protected => (ProblemKind::Protected, member.to_string()),
                 State::Unschedulable(_) => (ProblemKind::Unschedulable, member.to_string()),
-                State::Silent(_) => (ProblemKind::NotReady, member.to_string()),
+                State::Silent(_) | State::Unscheduled => (ProblemKind::NotReady, member.to_string()),
                 _ if member.ready || expected.unready_replicas && is_replica() => return None,
                 _ => (ProblemKind::NotReady, format!("{} is not ready", member.pod)),
             };

@@ -55,6 +55,8 @@ pub(crate) struct Member {
 pub(crate) enum State {
     /// It is starting, loading, frozen or unreachable.
     Silent(String),
+    /// The scheduler has neither placed nor refused it.
+    Unscheduled,
     /// The scheduler's message.
     Unschedulable(String),
     /// It crash-loops. It may still start once another pod is up.
@@ -257,6 +259,7 @@ impl fmt::Display for Member {
         write!(f, "{}{} ", if self.is_sentinel { "the Sentinel of " } else { "" }, self.pod)?;
         match &self.state {
             State::Silent(why) => write!(f, "does not answer ({why})"),
+            State::Unscheduled => f.write_str("does not answer (it is not scheduled)"),
             State::Unschedulable(why) => write!(f, "has no node to run on: {why}"),
             State::Crashing(why) | State::Broken(why) => write!(f, "does not start: {why}"),
             State::Protected => f.write_str("is in protected mode"),

@@ -315,7 +315,7 @@ impl Changes {
     pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
         self.note_compose(system, [before, upgrade]);
         let mut upgrade = upgrade.clone();
-        let without_data = upgrade.scenarios.extract_if(.., |scenario| step_and_message(&scenario.outcome).1.starts_with(OLD_DO_NOT_RUN));
+        let without_data = upgrade.scenarios.extract_if(.., |scenario| scenario.has_no_data_to_keep());
         let names = without_data.filter_map(|scenario| scenario.survival).map(|survival| survival.redis);
         self.remarks.extend(names.map(|redis| format!("{redis} in {system} has no data to keep: {OLD_DO_NOT_RUN}")));
         let (old, indices) = (found(before), self.take_findings(&upgrade));

@@ -59,4 +59,14 @@ pub struct Fix {
     pub verified: bool,
     /// The change can be rolled out without losing the data that Redis has.
     pub safe_for_existing_data: bool,
+    /// Which change it is, if the rule has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<FixKind>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum FixKind {
+    NewStartupProbe,
+    LongerStartupProbe,
 }

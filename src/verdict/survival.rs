@@ -70,6 +70,9 @@ pub struct Details {
     /// The Redis is a service of a Compose file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) of_compose: bool,
+    /// An upgrade was not tried, because the old manifests do not run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) old_do_not_run: bool,
     /// The writes made during the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<InFlight>,
@@ -100,6 +103,13 @@ pub struct Details {
     /// The source lines of the findings by location, without secrets. Redacting a result fills them in.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub excerpts: BTreeMap<String, String>,
+}
+
+impl super::ScenarioResult {
+    /// Whether it is an upgrade from manifests that do not run.
+    pub(crate) fn has_no_data_to_keep(&self) -> bool {
+        self.survival.as_ref().is_some_and(|survival| survival.details.old_do_not_run)
+    }
 }
 
 impl Survival {

@@ -18,7 +18,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let route = &context.observation.route;
     let explanation =
         context.explain(format!("Redis is running, but not reachable for writes through {route}")).quote(problem.text.as_str());
-    Some(match route.strip_prefix("Service ").and_then(|name| context.facts.service(name)) {
+    Some(match route.service().and_then(|name| context.facts.service(name)) {
         Some(service) => explanation.about(service, "/spec"),
         None => explanation,
     })

@@ -1,6 +1,6 @@
 //! Masters that do not know each other share a Service or a claim.
 
-use crate::{
+use crate::{survival::persistence::Storage,
     manifest::{Edit, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{observation::Observation, view::Topology},
@@ -54,7 +54,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
 /// Several masters wrote to the same files, and one of them lost its writes.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let source = context.shard()?.persistence.source.as_ref().filter(|source| source.starts_with("claim"))?;
+    let source = context.shard().filter(|shard| shard.persistence.storage == Storage::Claim)?.persistence.source.as_ref()?;
     let (facts, shards) = (context.facts, &context.observation.shards);
     let first = &shards.first().filter(|_| context.observation.topology == Topology::Independent)?.persistence;
     let is_shared = shards.iter().all(|shard| (&shard.persistence.source, &shard.persistence.within) == (&first.source, &first.within));

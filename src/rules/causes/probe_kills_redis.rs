@@ -4,7 +4,7 @@ use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{capacity::size, result::Limit, view::ProblemKind},
-    verdict::finding::Finding,
+    verdict::finding::{Finding, FixKind},
 };
 use serde_json::json;
 
@@ -51,10 +51,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if loading {
         return Some(advise(context, explanation, probe));
     }
+    let explanation = if probe == "startup" { explanation.fixed_by(FixKind::LongerStartupProbe) } else { explanation };
     Some(explanation.fix("Check the probe's command, port and password, and the time that it allows."))
 }
 
 fn advise(context: &Context<'_>, explanation: Explanation, probe: &str) -> Explanation {
+    let explanation = explanation.fixed_by(if probe == "startup" { FixKind::LongerStartupProbe } else { FixKind::NewStartupProbe });
     match context.field("startupProbe") {
         Some(_) if probe == "startup" => explanation.fix("Raise the `failureThreshold` of the startup probe to cover the loading time."),
         Some(_) => explanation.fix("Let the startup probe pass only when Redis answers `PONG`."),
@@ -70,15 +72,15 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let bytes = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set))?;
     let is_guarded = facts.value("startupProbe").is_some() && facts.needs_pong("startupProbe") != Some(false);
     let why = format!("the liveness probe may kill Redis while it loads: it allows {seconds} s for up to {}", size(bytes));
-    (!is_guarded && seconds < bytes / LOADED_PER_SECOND).then(|| facts.warn_at("livenessProbe", why))
+    (!is_guarded && seconds < bytes / LOADED_PER_SECOND).then(|| facts.warn_at("livenessProbe", why).fixed_by(FixKind::NewStartupProbe))
 }
 
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    if finding.text.contains("startup probe") {
+    if finding.fix.as_ref()?.kind? == FixKind::LongerStartupProbe {
         let threshold = facts.value("startupProbe")?["failureThreshold"].as_u64().unwrap_or(3);
         return Some(vec![facts.set_in_container("startupProbe/failureThreshold", threshold.saturating_mul(10).max(60))?]);
     }
-    let liveness = facts.value("livenessProbe").filter(|_| finding.text.contains("loads"))?;
+    let liveness = facts.value("livenessProbe")?;
     let startup = json!({"exec": liveness.get("exec")?, "periodSeconds": 2, "timeoutSeconds": liveness["timeoutSeconds"].as_u64().unwrap_or(1), "failureThreshold": 300});
     Some(vec![facts.set_in_container("startupProbe", startup)?])
 }

@@ -1,6 +1,6 @@
 //! A Sentinel monitors an address that is not the master.
 
-use crate::{
+use crate::{survival::observation::ClientRoute,
     rules::{Rule, context::Context, explanation::Explanation},
     survival::view::{Member, ProblemKind, View},
 };
@@ -21,7 +21,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
     let (view, lacks_master) = (context.view(), context.is(&[ProblemKind::SentinelWithoutMaster]));
-    if context.is(&[ProblemKind::ClientsFail]) && !context.observation.route.contains("Sentinel") {
+    if context.is(&[ProblemKind::ClientsFail]) && context.observation.route != ClientRoute::Sentinels {
         return None;
     }
     context.monitors().find_map(|(member, monitor)| {

@@ -27,7 +27,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         (sample.service.as_str(), sample.application.as_deref())
     } else {
         context.refusal("READONLY")?;
-        (context.observation.route.strip_prefix("Service ")?, None)
+        (context.observation.route.service()?, None)
     };
     let why =
         format!("Service {name} leads to replicas, which answer the writes of {} with READONLY", application.unwrap_or("its clients"));

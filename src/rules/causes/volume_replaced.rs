@@ -15,7 +15,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let (source, server) = (old.persistence.source.as_ref()?, context.new_server());
     let (before, workload) = (&context.member()?.workload, context.facts.workload(server)?);
-    let is_moved = source.starts_with("claim ") && !before.contains(&format!(" {}/", server.id.workload.namespace));
+    let is_moved = old.persistence.storage == Storage::Claim && !before.contains(&format!(" {}/", server.id.workload.namespace));
     // Another pod of the same StatefulSet has a claim of its own, which is not new.
     let is_same =
         |other: &String| other == source || *before == server.id.workload.to_string() && other.replace(&new.pod, &old.pod) == *source;

@@ -16,7 +16,7 @@ use crate::{
 
 /// A failure that came from waiting is no verdict if the machine stalled.
 pub(in crate::steps) fn unless_stalled(run: &Run, failure: Failure) -> Failure {
-    failure.undecided_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
+    failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
 }
 
 impl World {

@@ -63,7 +63,7 @@ impl World {
         self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
         let checked = check(&observation);
         if let Some(reason) = &checked.undecided {
-            return Err(Failure::broken(reason));
+            return Err(Failure::broken(reason).due_to(checked.stalled.then_some(crate::steps::Circumstance::Stall)));
         }
         if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
             needs_all_tools(&observation, plan)?;
@@ -119,7 +119,7 @@ impl World {
                 recovered: checked.recovered,
                 rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
                 restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
-                clients: Some(observation.route.clone()).filter(|route| !route.is_empty()),
+                clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
                 capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
                 stalled: observation.stall.clone(),
                 findings,

@@ -97,6 +97,7 @@ impl From<survival::Error> for Failure {
         match error {
             survival::Error::Fault(error) => (*error).into(),
             survival::Error::Untested(reason) => Self::skipped(reason),
+            survival::Error::Stalled(reason) => Self::broken(reason).due_to(Some(crate::steps::Circumstance::Stall)),
             other => Self::broken(other.to_string()),
         }
     }

@@ -18,7 +18,8 @@ impl World {
             None if self.stage.case.is_generic() => subject.needed().await.map(|(set, _)| set),
             None => return Err(Failure::unsupported(Capability::Field("upgrade".into()), "name the old manifests with --from")),
         };
-        let old = old.map_err(|error| Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")))?;
+        let do_not_run = Some(crate::steps::Circumstance::OldManifestsDoNotRun);
+        let old = old.map_err(|error| Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")).due_to(do_not_run))?;
         let new = match subject.upgraded().await.filter(|_| self.stage.case.mutant.is_none()) {
             Some(upgraded) => Arc::new(self.stage.completed(&upgraded).await?.set),
             None => self.stage.set()?,
@@ -38,7 +39,7 @@ impl World {
         };
         self.stage.keep_set(new);
         (self.stage.case.redis, self.trial.result) = (index, None);
-        deployed.map_err(|failure| failure.unless(Some(OLD_DO_NOT_RUN.into())))
+        deployed.map_err(|failure| if failure.is_violation() { failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run) } else { failure })
     }
 
     /// Gives the run the manifests to upgrade to.

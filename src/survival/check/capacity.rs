@@ -122,7 +122,7 @@ impl Checked {
         if observation.event != Some(Event::RestartAtCapacity) {
             return;
         }
-        if capacity.loading_replies > 0 && observation.route.starts_with("Service") {
+        if capacity.loading_replies > 0 && observation.route.service().is_some() {
             let text = format!("{} writes through {} were answered with LOADING", capacity.loading_replies, observation.route);
             self.report(SymptomKind::Limit(Limit::Readiness), false, text);
         }

@@ -31,6 +31,7 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         recovered: None,
         symptoms: Vec::new(),
         undecided: None,
+        stalled: false,
     };
     // The faults of the old manifests are not those of the upgrade.
     if observation.event != Some(Event::Upgrade) {
@@ -59,6 +60,7 @@ pub(crate) fn check(observation: &Observation) -> Checked {
     let errors = || checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
     if let (Some(stall), Some(first)) = (&observation.stall, errors().find(|symptom| symptom.kind.depends_on_time())) {
         checked.undecided = Some(format!("{STALLED} ({stall}), so this is no verdict: {}", first.text));
+        checked.stalled = true;
     } else if checked.fate <= Fate::Waits && (checked.acknowledged == 0 || observation.faults.is_empty()) {
         checked.undecided = Some("nothing was written or nothing was broken, so nothing is proven".into());
     }

@@ -88,7 +88,7 @@ impl Run {
             return Ok(());
         }
         let route = self.choose_route(&self.view()).await?;
-        self.observation.borrow_mut().route = route.to_string();
+        self.observation.borrow_mut().route = route.recorded();
         for route in [route, Route::Pods] {
             self.route.replace(Some(route));
             let mut progress = Progress::since(&self.view(), self.deployment.now_ms());
@@ -167,7 +167,7 @@ impl Run {
 
     /// The first client whose latest write since `since_ms` was not acknowledged by its shard's master.
     pub(super) fn client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
-        let route = self.route.borrow().as_ref()?.to_string();
+        let route = self.route.borrow().as_ref()?.recorded();
         let masters = self.masters(view);
         self.shards.borrow().iter().zip(masters).find_map(|(shard, master)| {
             let is_master = |write: &Write| {

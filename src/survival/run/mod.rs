@@ -23,7 +23,7 @@ use super::{
     Error, Event, Result,
     check::check,
     deadline::{Progress, Timeouts},
-    deployment::{Deployment, UNSCHEDULED},
+    deployment::Deployment,
     events::Needs,
     observation::{Observation, Settling},
     result::{Severity, Symptom, SymptomKind},
@@ -228,7 +228,7 @@ impl Run {
     pub(crate) async fn collect_evidence(&self) -> Result {
         let view = self.view();
         let (logs, warnings) = (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
-        let unscheduled = view.members.iter().find(|member| member.state == State::Silent(UNSCHEDULED.into()));
+        let unscheduled = view.members.iter().find(|member| member.state == State::Unscheduled);
         if let Some(member) = unscheduled.filter(|_| !warnings.iter().any(|warning| warning.reason.contains("Provision"))) {
             let remedy = "check its scheduler and its volume provisioner";
             return Err(Error::Undecided(format!("the cluster did not schedule {} and gave no reason: {remedy}", member.pod)));

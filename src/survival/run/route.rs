@@ -18,7 +18,7 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
-use std::fmt;
+use crate::survival::observation::ClientRoute;
 
 /// Connections per Service. One replica behind it, beside the master, is missed once in a million samples.
 const CONNECTIONS: usize = 20;
@@ -34,14 +34,14 @@ pub(super) enum Route {
     Pods,
 }
 
-impl fmt::Display for Route {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Route {
+    pub(super) fn recorded(&self) -> ClientRoute {
         match self {
-            Self::Service(service) => write!(f, "Service {}", service.key.name),
-            Self::Proxy(service) => write!(f, "the proxy behind Service {}", service.key.name),
-            Self::Sentinels => f.write_str("the Sentinels"),
-            Self::Cluster => f.write_str("the cluster's redirects"),
-            Self::Pods => f.write_str("the pod's address"),
+            Self::Service(service) => ClientRoute::Service(service.key.name.clone()),
+            Self::Proxy(service) => ClientRoute::Proxy(service.key.name.clone()),
+            Self::Sentinels => ClientRoute::Sentinels,
+            Self::Cluster => ClientRoute::Cluster,
+            Self::Pods => ClientRoute::Pods,
         }
     }
 }
