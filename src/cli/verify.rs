@@ -132,7 +132,10 @@ impl Verify {
             Some(_) if names.len() > 1 && !names.iter().all(|name| compose::is_compose_file(name.as_ref())) => {
                 return Err(Problem::usage("--from needs exactly one path to upgrade to"));
             }
-            None if self.events.contains(&Choice::One(Event::Upgrade)) || self.required.contains(&Event::Upgrade) => {
+            None if Event::ALL.iter().any(|event| {
+                event.changes_manifests() && (self.events.contains(&Choice::One(*event)) || self.required.contains(event))
+            }) =>
+            {
                 return Err(Problem::usage("the event upgrade needs the manifests that run before it: add --from OLD"));
             }
             _ => {}
@@ -141,7 +144,7 @@ impl Verify {
         if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
             return Err(Problem::usage(format!("--require {event} needs that event: add --event {event}")));
         }
-        if self.data_size.is_some() && ![Event::DiskFull, Event::RestartAtCapacity].iter().any(|event| self.takes(*event, &config)) {
+        if self.data_size.is_some() && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, &config)) {
             return Err(Problem::usage("--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full"));
         }
         self.reports.iter().try_for_each(ReportFile::check).map(|()| what)
@@ -169,7 +172,7 @@ impl Verify {
         });
         let cases = session.wait_for(Case::for_each_redis(cases));
         // An event that was asked for gets an answer, even if it cannot happen.
-        let is_named = |event| event != Event::Upgrade && self.events.contains(&Choice::One(event));
+        let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
         let (asked, others) = cases.into_iter().partition::<Vec<_>, _>(|case| case.event().is_some_and(is_named));
         let cases = [asked, session.wait_for(Case::applicable(others))].concat();
         let scenarios = session.try_cases(Purpose::Verify, &cases);
@@ -185,7 +188,7 @@ impl Verify {
         if self.from.is_some()
             && run.unmeasured.is_none()
             && self.takes_defaults()
-            && !cases.iter().flat_map(Case::injected).any(|event| event == Event::Upgrade)
+            && !cases.iter().flat_map(Case::injected).any(Event::changes_manifests)
         {
             run.unmeasured = Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
         }

@@ -195,7 +195,7 @@ impl Search<'_> {
             trials.push((reader, after?));
         }
         let text = failure.finding.fix.take().map(|fix| fix.text).unwrap_or_default();
-        failure.finding.fix = Some(Advice { text, verified: true, safe_for_existing_data: migration.is_empty() });
+        failure.finding.fix = Some(Advice { text, verified: true, safe_for_existing_data: migration.is_empty(), kind: None });
         let applied = migration.is_empty() || !self.request.write || self.request.with_unsafe;
         if applied {
             progress.tree = edited;

@@ -7,7 +7,6 @@ use crate::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
         finding::{Basis, Finding, Severity},
-        step_and_message,
         survival::Event,
     },
 };
@@ -119,7 +118,8 @@ impl Trial {
             return Vec::new();
         }
         let findings = self.verdict.findings();
-        let is_of_rollout = |finding: &&Finding| finding.basis == Basis::Observed && finding.events.contains(&Event::Upgrade);
+        let is_of_rollout =
+            |finding: &&Finding| finding.basis == Basis::Observed && finding.events.iter().any(|event| event.changes_manifests());
         let of_rollout = findings.iter().map(|reported| &reported.finding).filter(is_of_rollout);
         let mut steps: Vec<String> =
             of_rollout.flat_map(|finding| [Some(finding.text.clone()), finding.fix.clone().map(|fix| fix.text)]).flatten().collect();

@@ -2,34 +2,9 @@
 
 use super::set::Set;
 use crate::{
-    manifest::{Index, ManifestSet, Roles, roles::Redis},
+    manifest::{ManifestSet, Roles},
     verdict::survival::Event,
 };
-use serde_json::{Value, json};
-
-/// What decides an event for one Redis.
-fn deciding(event: Event, set: &ManifestSet, redis: &Redis) -> Value {
-    let (id, config) = (&redis.server.id, &redis.server.config);
-    let settings = |names: &[&str]| json!(names.iter().map(|name| config.setting(name).map(|setting| &setting.values)).collect::<Vec<_>>());
-    let field = |pointer: String| set.get(&id.workload).and_then(|workload| workload.at(&pointer));
-    let of_container = |name: &str| field(format!("{}/{name}", id.pointer));
-    match event {
-        Event::PowerCut => settings(&["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"]),
-        // Without `maxmemory` the result is known at any limit, and a rule predicts it.
-        Event::MemoryFull if redis.maxmemory() == Some(None) => Value::Null,
-        Event::MemoryFull => json!([settings(&["maxmemory", "maxmemory-policy"]), redis.memory_limit(&Index::of(set))]),
-        Event::DiskFull => {
-            let names = ["maxmemory", "auto-aof-rewrite-percentage", "auto-aof-rewrite-min-size", "stop-writes-on-bgsave-error"];
-            json!([settings(&names), redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes)])
-        }
-        Event::RestartAtCapacity => {
-            let grace = id.pointer.rsplit_once("/containers/").and_then(|(pod, _)| field(format!("{pod}/terminationGracePeriodSeconds")));
-            let probes = ["startupProbe", "livenessProbe", "readinessProbe"].map(of_container);
-            json!([settings(&["maxmemory"]), probes, grace])
-        }
-        _ => Value::Null,
-    }
-}
 
 impl Set {
     /// The events on request for which the change touches a deciding setting.
@@ -42,10 +17,11 @@ impl Set {
 fn touched(old: &ManifestSet, new: &ManifestSet) -> Vec<Event> {
     let (before, after) = (Roles::of(old), Roles::of(new));
     let is_touched = |event: &Event| {
+        let decided_by = event.traits().decided_by;
         after.redis.iter().any(|now| {
             let same = before.redis.iter().find(|redis| redis.server.id.workload == now.server.id.workload);
             let only = before.redis.first().filter(|_| before.redis.len() == 1 && after.redis.len() == 1);
-            same.or(only).is_some_and(|was| deciding(*event, old, was) != deciding(*event, new, now))
+            same.or(only).is_some_and(|was| decided_by(old, was) != decided_by(new, now))
         })
     };
     Event::ALL.iter().copied().filter(is_touched).collect()

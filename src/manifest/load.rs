@@ -9,7 +9,8 @@ use super::{
     origin::{Naming, Origins},
     plan::{Plan, may_lead_to_redis, plan, plan_of_declared},
     program::Output,
-    release::{Declared, Folder, Installs, Release, chart_of_values, helmfiles_in, is_helmfile, of_kustomization}, sources::declared,
+    release::{Declared, Folder, Installs, Release, chart_of_values, helmfiles_in, is_helmfile, of_kustomization},
+    sources::declared,
     untested,
 };
 use futures::{StreamExt as _, future::BoxFuture, stream};

@@ -1,7 +1,9 @@
 //! Finds the files that a manifest set is made from, without rendering it.
 
 use super::{
-    Object, compose, concern::has_redis_below, files, helm,
+    Object, compose,
+    concern::has_redis_below,
+    files, helm,
     kustomization::Kustomization,
     plan::{Plan, plan},
     release::{Declared, Release, chart_of_values, declarations, helmfiles_in, may_declare, of_kustomization},

@@ -1,28 +1,32 @@
 //! The measurements of an event at a limit, as lines below its row.
 
 use crate::{
-    survival::capacity::{size, time},
+    survival::{
+        capacity::{size, time},
+        events::Fills,
+    },
     verdict::survival::{Capacity, Event, Probe, WhenFull},
 };
 
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
     let data = size(capacity.full_bytes());
-    let own =
-        match event {
-            Event::MemoryFull => vec![when_full(capacity, "when it is full"), memory(capacity)],
-            Event::DiskFull => vec![Some(claim(capacity, &data)), when_full(capacity, "on a full volume"), probes(capacity, "meanwhile")],
-            Event::RestartAtCapacity => {
-                let save = capacity.save_cpu_ms.zip(capacity.grace_ms);
-                vec![
-                    save.map(|(cpu, grace)| format!("saving {data} takes {} of CPU time; the grace period is {}", time(cpu), time(grace))),
-                    capacity.load_cpu_ms.map(|cpu| format!("loading {data} takes {} of CPU time", time(cpu))),
-                    probes(capacity, "while it loads"),
-                ]
-            }
-            _ => vec![capacity.dropped_bytes.map(|bytes| {
-                if bytes == 0 { "everything had been synced".into() } else { format!("{} had not been synced", size(bytes)) }
-            })],
-        };
+    let own = match event.traits().fills {
+        Some(Fills::Memory) => vec![when_full(capacity, "when it is full"), memory(capacity)],
+        Some(Fills::Volume) => vec![Some(claim(capacity, &data)), when_full(capacity, "on a full volume"), probes(capacity, "meanwhile")],
+        Some(Fills::DataSet) => {
+            let save = capacity.save_cpu_ms.zip(capacity.grace_ms);
+            vec![
+                save.map(|(cpu, grace)| format!("saving {data} takes {} of CPU time; the grace period is {}", time(cpu), time(grace))),
+                capacity.load_cpu_ms.map(|cpu| format!("loading {data} takes {} of CPU time", time(cpu))),
+                probes(capacity, "while it loads"),
+            ]
+        }
+        None => vec![
+            capacity
+                .dropped_bytes
+                .map(|bytes| if bytes == 0 { "everything had been synced".into() } else { format!("{} had not been synced", size(bytes)) }),
+        ],
+    };
     let sample = capacity
         .predicted_for_bytes
         .map(|_| format!("predicted from a sample of {}: {data} exceeds --data-budget", size(capacity.data_bytes)));

@@ -44,7 +44,7 @@ pub struct Compared {
 
 /// `keeps all writes → LOSES writes`, or what it is beside its base.
 pub(super) fn turned(change: &Change) -> String {
-    let is_failover = [Event::Failover, Event::MasterIsolated].iter().any(|event| event.words() == change.what);
+    let is_failover = Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
     let told = |found: Option<Found>| match found {
         Some(Found::Fate(Fate::Waits)) if is_failover => "waits for its master, then keeps all writes".into(),
         Some(found) => found.to_string(),

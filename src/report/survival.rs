@@ -93,7 +93,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
         Fate::NotTried if standing == Standing::Violated => return "FAILS before the event".into(),
         Fate::NotTried => return "not tried".into(),
         Fate::Keeps => keeps,
-        Fate::Waits if matches!(survival.event, Event::Failover | Event::MasterIsolated) => format!("waits for its master, then {keeps}"),
+        Fate::Waits if survival.event.traits().master.is_some() => format!("waits for its master, then {keeps}"),
         Fate::Waits => format!("waits for its node, then {keeps}"),
         Fate::Loses if lost == all => format!("LOSES all {all} writes"),
         Fate::Loses => format!("LOSES {lost} of {all} writes"),

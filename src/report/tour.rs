@@ -67,7 +67,9 @@ impl Screen for Tour {
                 }
                 lines
             }
-            Event::ImageComes { image, progress } => self.pulls.take(&image, progress, now).filter(|_| !self.style.live).into_iter().collect(),
+            Event::ImageComes { image, progress } => {
+                self.pulls.take(&image, progress, now).filter(|_| !self.style.live).into_iter().collect()
+            }
             Event::Remark(remark) => vec![String::new(), harmless(&remark)],
             Event::Interrupted { .. } => vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")],
             _ => Vec::new(),

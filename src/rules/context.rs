@@ -7,7 +7,8 @@ use crate::{
     },
     rules::{Facts, explanation::Explanation},
     survival::{
-        Capacity, Event,
+        Capacity,
+        events::Master,
         observation::{Crash, Fault, Log, Observation, Shard, WriteOutcome},
         result::{Limit, Symptom, SymptomKind},
         view::{Member, Monitor, Problem, ProblemKind, Topology, View},
@@ -218,7 +219,8 @@ impl<'a> Context<'a> {
 
     /// The Sentinels that could vote.
     pub(super) fn voters(&self) -> u64 {
-        let isolation = self.fault().filter(|_| self.observation.event == Some(Event::MasterIsolated));
+        let isolation =
+            self.fault().filter(|_| self.observation.event.is_some_and(|event| event.traits().master == Some(Master::Isolated)));
         self.view().sentinels().filter(|(member, _)| isolation.is_none_or(|fault| !fault.pods.contains(&member.pod))).count() as u64
     }
 

@@ -114,7 +114,12 @@ impl Explanation {
             evidence: self.evidence,
             values_key: None,
             accepted: None,
-            fix: (!fix.is_empty()).then_some(Fix { text: fix, verified: false, safe_for_existing_data: !self.endangers_data, kind: self.fix_kind }),
+            fix: (!fix.is_empty()).then_some(Fix {
+                text: fix,
+                verified: false,
+                safe_for_existing_data: !self.endangers_data,
+                kind: self.fix_kind,
+            }),
         }
     }
 }

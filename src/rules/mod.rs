@@ -19,7 +19,7 @@ use crate::{
     manifest::{Edit, Place},
     rules::{context::Context, explanation::Explanation},
     survival::{
-        Event, Severity,
+        Severity,
         observation::Observation,
         result::{Symptom, SymptomKind},
     },
@@ -117,7 +117,7 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
                 // An event that runs only on request is predicted where it has not run.
                 Some(event) if event.is_on_request() && observation.event == Some(event) => observation.skipped.is_some(),
                 Some(event) if !event.is_on_request() => observation.event == Some(event),
-                _ => observation.event != Some(Event::Upgrade),
+                _ => !observation.is_upgrade(),
             };
             if !is_known && is_due {
                 add(&mut findings, warning.into_finding(rule, ""));

@@ -186,7 +186,9 @@ impl Failure {
 
     fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
         match (&self.why, doubt) {
-            (Why::Violated(seen), Some(doubt)) => Self { why: instead(format!("{doubt}; {seen}")), cause: None, findings: Box::default(), ..self },
+            (Why::Violated(seen), Some(doubt)) => {
+                Self { why: instead(format!("{doubt}; {seen}")), cause: None, findings: Box::default(), ..self }
+            }
             _ => self,
         }
     }

@@ -170,7 +170,7 @@ impl Stage {
         self.unrecorded = Some(Arc::clone(&target));
         let target: Arc<dyn Target> = Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
-        if self.case.injected().any(|event| event == crate::survival::Event::DiskFull) {
+        if self.case.injected().any(|event| event.traits().fills == Some(crate::survival::events::Fills::Volume)) {
             match target.make_volumes_resizable().await {
                 // The event reports that, once it knows its Redis.
                 Ok(()) | Err(crate::target::TargetError::Unsupported(_)) => {}

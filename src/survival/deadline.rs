@@ -147,7 +147,9 @@ impl Progress {
                 State::Crashing(_) if member.restarts > known + self.crashes => return 0,
                 State::Unschedulable(_) => timeouts.slack / 2,
                 // The kubelet doubles its back-off from 10 s.
-                State::Crashing(_) | State::Silent(_) | State::Unscheduled => timeouts.start() + (10_000 << member.restarts.min(5)) - 10_000,
+                State::Crashing(_) | State::Silent(_) | State::Unscheduled => {
+                    timeouts.start() + (10_000 << member.restarts.min(5)) - 10_000
+                }
                 State::Redis(_) | State::Sentinel(_) => timeouts.probes + timeouts.slack + timeouts.detection + FIRST_SYNC_MS,
             }
     }

@@ -26,7 +26,6 @@ use std::{
 /// A pod that is gone or frozen must not hold up the poll of the others for long.
 pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
 
-
 /// A Redis or Sentinel container of the manifests.
 pub(crate) struct Server {
     pub(crate) role: roles::Server,

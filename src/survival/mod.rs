@@ -37,9 +37,6 @@ pub(crate) enum Error {
     /// The run itself failed.
     #[error("{0}")]
     Undecided(String),
-    /// A stall of the machine may explain what went wrong.
-    #[error("{0}")]
-    Stalled(String),
 }
 
 type Result<T = ()> = std::result::Result<T, Error>;

@@ -6,7 +6,7 @@ use super::{
     result::Rollback,
     view::{Problem, Topology, View},
 };
-use crate::manifest::Place;
+use crate::{manifest::Place, survival::events::Fills};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -48,6 +48,17 @@ pub(crate) struct Observation {
     pub(crate) stall: Option<String>,
     pub(crate) upgrade: Option<Upgrade>,
     pub(crate) capacity: Option<Capacity>,
+}
+
+impl Observation {
+    /// Whether its event applied new manifests over old ones.
+    pub(crate) fn is_upgrade(&self) -> bool {
+        self.event.is_some_and(Event::changes_manifests)
+    }
+
+    pub(crate) fn filled(&self, what: Fills) -> bool {
+        self.event.is_some_and(|event| event.traits().fills == Some(what))
+    }
 }
 
 /// How clients connect. A recording holds it as the text that reports show.

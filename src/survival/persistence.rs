@@ -78,7 +78,7 @@ impl Persistence {
     pub(crate) fn promise(&self, event: Event) -> Option<String> {
         let storage = match self.storage {
             // The change that moves the data to its claim cannot keep it.
-            Storage::BesideClaim if event == Event::Upgrade => return None,
+            Storage::BesideClaim if event.changes_manifests() => return None,
             Storage::Claim | Storage::BesideClaim => "a claim is mounted",
             Storage::Container => return None,
             _ if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful => return None,

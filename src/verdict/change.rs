@@ -7,7 +7,10 @@ use super::{
 };
 use crate::{
     manifest::{Place, compose::in_compose_words},
-    survival::{Event, OLD_DO_NOT_RUN},
+    survival::{
+        Event, OLD_DO_NOT_RUN,
+        events::{Fills, Master, Replacement, Traits},
+    },
 };
 use serde::Serialize;
 use std::{
@@ -172,6 +175,8 @@ type Key = (String, String, String);
 #[derive(Clone)]
 struct Seen {
     key: Key,
+    /// `None` for a guarantee.
+    event: Option<Event>,
     found: Found,
     why: Vec<String>,
     place: Option<Place>,
@@ -194,13 +199,14 @@ struct Seen {
 }
 
 impl Seen {
-    fn is(&self, event: Event) -> bool {
-        self.key.2 == event.words()
+    /// Whether it is an event whose traits meet the condition.
+    fn has(&self, condition: impl Fn(&Traits) -> bool) -> bool {
+        self.event.is_some_and(|event| condition(event.traits()))
     }
 
     /// Whether a replica took over and clients followed it.
     fn fails_over(&self) -> bool {
-        self.is(Event::Failover) && self.found == Found::Fate(survival::Fate::Keeps) && self.errors.is_empty()
+        self.has(|traits| traits.master == Some(Master::Down)) && self.found == Found::Fate(survival::Fate::Keeps) && self.errors.is_empty()
     }
 
     fn into_change(self, system: &str, before: Option<Found>, turn: Turn, findings: Vec<usize>) -> Change {
@@ -226,11 +232,17 @@ impl Seen {
         match turn {
             _ if self.accepted => Turn::Accepted,
             // Whether the old Redis saves before a force-deleted pod is replaced is a race.
-            Turn::Worse if self.is(Event::PodForceDeleted) && self.errors.is_empty() && self.observed == ["pods-overlap"] => Turn::AsBad,
+            Turn::Worse
+                if self.has(|traits| traits.replacement == Some(Replacement::Forced))
+                    && self.errors.is_empty()
+                    && self.observed == ["pods-overlap"] =>
+            {
+                Turn::AsBad
+            }
             _ if self.errors.is_empty() => turn,
             _ if has_new_error && !was_hidden => Turn::Worse,
             // Whether a Redis comes back from the same error at a limit is a matter of timing.
-            Turn::Worse if !has_new_error && Event::ALL.iter().any(|event| event.is_on_request() && self.is(*event)) => Turn::AsBad,
+            Turn::Worse if !has_new_error && self.event.is_some_and(Event::is_on_request) => Turn::AsBad,
             Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
             _ if has_new_error => turn,
             _ if before.is_none() => Turn::NewAndBad,
@@ -273,10 +285,14 @@ impl Changes {
                 let before = old.map(|old| old.found);
                 let turn = seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
                 // An isolated master gets writes for seconds, so a new cause of loss there is no accident of timing.
-                let is_looser = |old: &Seen| seen.is(Event::MasterIsolated) && old.observed.is_empty() && !seen.observed.is_empty();
+                let is_looser = |old: &Seen| {
+                    seen.has(|traits| traits.master == Some(Master::Isolated)) && old.observed.is_empty() && !seen.observed.is_empty()
+                };
                 let turn = if turn == Turn::Same && old.is_some_and(is_looser) { Turn::Worse } else { turn };
                 // A Redis that was killed at a limit never got as far as evicting.
-                let is_cured = seen.is(Event::MemoryFull) && seen.errors.is_empty() && old.is_some_and(|old| !old.errors.is_empty());
+                let is_cured = seen.has(|traits| traits.fills == Some(Fills::Memory))
+                    && seen.errors.is_empty()
+                    && old.is_some_and(|old| !old.errors.is_empty());
                 let turn = if turn == Turn::Worse && is_cured { Turn::Better } else { turn };
                 let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
                 let syncs_less = shows(&seen, "appendfsync-no") && old.is_some_and(|old| shows(old, "appendfsync-everysec"));
@@ -326,7 +342,9 @@ impl Changes {
             let known = of_base.iter().map(|reported| &reported.finding).filter(|finding| !is_other(&finding.subject));
             let known: Vec<&String> = known.map(|finding| &finding.id).collect();
             let keeps = Found::Fate(survival::Fate::Keeps);
-            let kept = old.iter().any(|old| old.is(Event::Rollout) && old.key.0 == seen.key.0 && old.found == keeps);
+            let kept = old.iter().any(|old| {
+                old.has(|traits| traits.replacement == Some(Replacement::ByStrategy)) && old.key.0 == seen.key.0 && old.found == keeps
+            });
             let turn = match seen.found.rank() {
                 _ if seen.accepted => Turn::Accepted,
                 _ if seen.errors.iter().any(|id| !known.contains(&id) || id == "cause-unknown") || kept && seen.found.is_bad() => {
@@ -465,6 +483,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
                 accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
                 findings,
                 optional,
+                event: Some(*event),
                 inapplicable: optional && any_tried && result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven,
             });
         }
@@ -483,6 +502,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             };
         all.push(Seen {
             key,
+            event: None,
             found: Found::Standing(standing),
             why,
             place,

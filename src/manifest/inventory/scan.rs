@@ -14,7 +14,8 @@ use crate::manifest::{
     concern::is_compose,
     files,
     plan::{Plan, of_chart},
-    release::{Declared, helmfiles_in, is_helmfile, may_declare}, sources::declared,
+    release::{Declared, helmfiles_in, is_helmfile, may_declare},
+    sources::declared,
     yaml,
 };
 use std::{

@@ -124,7 +124,8 @@ impl Declared {
     /// The files and folders that its chart and values are made from. A folder of manifests is a set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
         let paths = if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
-        let paths = paths.into_iter().flat_map(|path| if path.join("Chart.yaml").is_file() { helm::chart_files(&path) } else { vec![path] });
+        let paths =
+            paths.into_iter().flat_map(|path| if path.join("Chart.yaml").is_file() { helm::chart_files(&path) } else { vec![path] });
         paths.chain(self.referred.iter().cloned()).map(|path| files::normal(&path)).collect()
     }
 

@@ -1,11 +1,6 @@
 //! What the entry points of known images make of a container's arguments and variables.
 
-use super::{
-    Config, Variable,
-    disk::Disk,
-    mounted::File,
-    script::Word, unresolved::unknown,
-};
+use super::{Config, Variable, disk::Disk, mounted::File, script::Word, unresolved::unknown};
 use crate::manifest::{Container, Family, Place};
 
 /// The file that Redis Stack reads if it is mounted.

@@ -6,8 +6,9 @@ use super::{
     entrypoint::{self, Entered},
     environment::{self, Variable},
     mounted::File,
-    script::{Launch, Reader, Runs, Word}, unresolved::unknown,
+    script::{Launch, Reader, Runs, Word},
     service_links::ServiceLinks,
+    unresolved::unknown,
 };
 use crate::manifest::{Container, Place, expand};
 

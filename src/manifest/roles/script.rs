@@ -5,7 +5,10 @@ mod command;
 mod output;
 mod text;
 
-use super::{disk::{Disk, Parts, Written}, unresolved::{CLOSE, OPEN, is_open, shown, unknown}};
+use super::{
+    disk::{Disk, Parts, Written},
+    unresolved::{CLOSE, OPEN, is_open, shown, unknown},
+};
 use crate::manifest::Place;
 use command::kind;
 use std::{collections::BTreeMap, ops::Range};

@@ -1,9 +1,9 @@
 //! Masters that do not know each other share a Service or a claim.
 
-use crate::{survival::persistence::Storage,
+use crate::{
     manifest::{Edit, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{observation::Observation, view::Topology},
+    survival::{observation::Observation, persistence::Storage, view::Topology},
     verdict::finding::Finding,
 };
 

@@ -2,7 +2,7 @@
 
 use crate::{
     rules::{Facts, Rule, explanation::Explanation},
-    survival::{Event, observation::Observation},
+    survival::{Event, events::Fills, observation::Observation},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -18,7 +18,7 @@ pub(super) const RULE: Rule = Rule {
 const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let is_unbounded = observation.event == Some(Event::MemoryFull)
+    let is_unbounded = observation.filled(Fills::Memory)
         && observation.capacity.as_ref().is_some_and(|capacity| capacity.maxmemory_bytes.or(capacity.memory_limit_bytes).is_none());
     Vec::from_iter(is_unbounded.then(|| Explanation::new(&facts.redis.server, WHY).predicted().of_event(Event::MemoryFull)))
 }

@@ -3,7 +3,7 @@
 use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::{Event, result::SymptomKind},
+    survival::{events::Replacement, result::SymptomKind},
     verdict::{finding::Finding, survival::Cause},
 };
 
@@ -43,17 +43,23 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     };
     let object = context.facts.workload(context.server())?.object;
     let explanation = Explanation { evidence: started.into_iter().chain(saved).map(str::to_owned).collect(), ..context.explain(why) };
-    Some(if event == Event::Rollout && object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate") {
-        let place = object.place_of("/spec/strategy");
-        Explanation { released: Some(Cause { text: format!("{why}{hint}"), place: Some(place.clone()) }), ..explanation.at(place) }
-    } else if event == Event::PodForceDeleted || object.kind() == "StatefulSet" {
-        explanation.fix("Do not force-delete a pod while its Redis still runs.")
-    } else {
-        explanation
-            .about(object, "/kind")
-            .fix("Use a StatefulSet with the same claim: it waits until the old pod is gone.")
-            .endangers_data()
-    })
+    let replacement = event.traits().replacement;
+    Some(
+        if replacement == Some(Replacement::ByStrategy)
+            && object.kind() == "Deployment"
+            && object.str_at("/spec/strategy/type") != Some("Recreate")
+        {
+            let place = object.place_of("/spec/strategy");
+            Explanation { released: Some(Cause { text: format!("{why}{hint}"), place: Some(place.clone()) }), ..explanation.at(place) }
+        } else if replacement == Some(Replacement::Forced) || object.kind() == "StatefulSet" {
+            explanation.fix("Do not force-delete a pod while its Redis still runs.")
+        } else {
+            explanation
+                .about(object, "/kind")
+                .fix("Use a StatefulSet with the same claim: it waits until the old pod is gone.")
+                .endangers_data()
+        },
+    )
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -1,8 +1,11 @@
 //! A Sentinel monitors an address that is not the master.
 
-use crate::{survival::observation::ClientRoute,
+use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
-    survival::view::{Member, ProblemKind, View},
+    survival::{
+        observation::ClientRoute,
+        view::{Member, ProblemKind, View},
+    },
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -1,6 +1,9 @@
 //! A change gives Redis another volume.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation};
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::persistence::Storage,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "volume-replaced",

@@ -63,7 +63,10 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ),
     ("More about data", &["data.rs"]),
     ("Events as `verify PATH` judges them", &["survival/"]),
-    ("Rollouts, nodes and evictions", &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "manifests/budget.rs", "faults/placement.rs"]),
+    (
+        "Rollouts, nodes and evictions",
+        &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "manifests/budget.rs", "faults/placement.rs"],
+    ),
     (
         "Probes and outages",
         &["Redis is away", "Redis is there again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],

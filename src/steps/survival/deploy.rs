@@ -19,7 +19,7 @@ impl World {
     pub(super) async fn deploy_needed(&mut self) -> Step {
         self.stage.take_needed().await?;
         let Some(objects) = self.objects_to_apply().await? else { return Ok(()) };
-        if self.stage.case.injected().any(|event| event == Event::Upgrade) {
+        if self.stage.case.injected().any(Event::changes_manifests) {
             return self.deploy_old().await;
         }
         self.deploy(objects).await

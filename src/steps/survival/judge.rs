@@ -158,10 +158,10 @@ impl World {
     fn empty_result(&self, event: Event, fate: Fate) -> Survival {
         // Without a Redis, the reason says what the manifests hold instead.
         let redis = self.stage.redis().ok();
-        let compose = redis.as_ref().filter(|redis| redis.of_compose).and_then(|redis| match event {
-            Event::ContainerTerminated if redis.data_in_container => Some("up --force-recreate"),
-            _ => event.in_compose(),
-        });
+        let compose = redis
+            .as_ref()
+            .filter(|redis| redis.of_compose)
+            .and_then(|redis| event.traits().compose_without_volume.filter(|_| redis.data_in_container).or(event.in_compose()));
         let of_compose = redis.as_ref().is_some_and(|redis| redis.of_compose);
         let (redis, container) = redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
         Survival {

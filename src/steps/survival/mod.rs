@@ -77,7 +77,7 @@ impl World {
 
     pub(super) async fn inject_event(&mut self, event: Event) -> Step {
         let run = self.recovered_run().await?;
-        if event == Event::Upgrade {
+        if event.changes_manifests() {
             self.prepare_upgrade(&run).await?;
         }
         run.inject(event).await?;
@@ -97,7 +97,6 @@ impl From<survival::Error> for Failure {
         match error {
             survival::Error::Fault(error) => (*error).into(),
             survival::Error::Untested(reason) => Self::skipped(reason),
-            survival::Error::Stalled(reason) => Self::broken(reason).due_to(Some(crate::steps::Circumstance::Stall)),
             other => Self::broken(other.to_string()),
         }
     }

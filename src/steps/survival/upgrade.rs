@@ -39,7 +39,9 @@ impl World {
         };
         self.stage.keep_set(new);
         (self.stage.case.redis, self.trial.result) = (index, None);
-        deployed.map_err(|failure| if failure.is_violation() { failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run) } else { failure })
+        deployed.map_err(
+            |failure| if failure.is_violation() { failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run) } else { failure },
+        )
     }
 
     /// Gives the run the manifests to upgrade to.

@@ -48,7 +48,7 @@ impl World {
             return Box::pin(self.start(limit)).await;
         };
         // An upgrade changes the manifests itself.
-        let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?) || self.stage.case.injected().any(|event| event == Event::Upgrade);
+        let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?) || self.stage.case.injected().any(Event::changes_manifests);
         let (plan, client) = if is_current && self.data.has_client(&run.deployment.client) {
             (None, None)
         } else {

@@ -1,8 +1,9 @@
 //! Judges the events at a limit. A verdict that depends on speed needs a clear margin in CPU time.
 
 use crate::survival::{
-    Capacity, Event, WhenFull,
+    Capacity, WhenFull,
     capacity::{size, time},
+    events::Fills,
     observation::Observation,
     result::{Checked, Fate, Limit, Severity, SymptomKind},
     view::View,
@@ -34,7 +35,7 @@ impl Observation {
 
     /// Whether Redis ended while its volume was full.
     pub(crate) fn ended_on_full_volume(&self) -> bool {
-        self.event == Some(Event::DiskFull) && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
+        self.filled(Fills::Volume) && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
     }
 
     /// The setting that accepts any loss at this event.
@@ -75,7 +76,7 @@ impl Checked {
 
     fn memory(&mut self, observation: &Observation, capacity: &Capacity) {
         let (limit, peak) = (capacity.memory_limit_bytes.unwrap_or(u64::MAX), capacity.peak_memory_bytes.unwrap_or(0));
-        let is_of_memory = observation.event == Some(Event::MemoryFull);
+        let is_of_memory = observation.filled(Fills::Memory);
         if observation.is_oom_killed() {
             let text = format!("Redis reported {} of data and {} of memory before the kill", size(capacity.data_bytes), size(peak));
             self.report(SymptomKind::Limit(Limit::Memory), true, text);
@@ -119,7 +120,7 @@ impl Checked {
     }
 
     fn loading(&mut self, observation: &Observation, capacity: &Capacity, data: &str) {
-        if observation.event != Some(Event::RestartAtCapacity) {
+        if !observation.filled(Fills::DataSet) {
             return;
         }
         if capacity.loading_replies > 0 && observation.route.service().is_some() {

@@ -34,7 +34,7 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         stalled: false,
     };
     // The faults of the old manifests are not those of the upgrade.
-    if observation.event != Some(Event::Upgrade) {
+    if !observation.is_upgrade() {
         checked.start(observation);
     }
     checked.surroundings(observation);

@@ -2,7 +2,7 @@
 
 use crate::survival::{
     Event,
-    events::Destroys,
+    events::{Destroys, Replacement},
     observation::{Observation, Shard, WriteOutcome, Writes},
     result::{Checked, InFlight, SymptomKind},
     view::Topology,
@@ -102,7 +102,7 @@ impl Observation {
             (false, true) => Some(allow("the overlap of two pods", LAG_MS, true)),
             (false, false) if event.spec().graceful => None,
             // The new pod may load the data while the old Redis still takes writes. No `appendfsync` prevents that.
-            (false, false) if event == Event::PodForceDeleted => Some(allow("a forced deletion", LAG_MS, false)),
+            (false, false) if event.traits().replacement == Some(Replacement::Forced) => Some(allow("a forced deletion", LAG_MS, false)),
             (false, false) => {
                 (shard.persistence.append_only && fsync != "always").then(|| allow(&format!("appendfsync {fsync}"), LAG_MS, false))
             }

@@ -1,6 +1,6 @@
 //! The event `all-pods-deleted`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::survival::{
     Result,
     run::{FaultKind, Run},
@@ -10,6 +10,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "all-pods-deleted",
     help: "All Redis and Sentinel pods are deleted at once and get new addresses.",
     compose: None,
+    traits: Traits::NONE,
     needs: Needs::SeveralPods,
     destroys: Destroys::Pod,
     graceful: true,

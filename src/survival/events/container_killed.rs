@@ -1,6 +1,6 @@
 //! The event `container-killed`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::survival::{
     Result,
     run::{FaultKind, Run},
@@ -10,6 +10,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "container-killed",
     help: "The container gets SIGKILL and restarts in its pod.",
     compose: Some("kill, up"),
+    traits: Traits::NONE,
     needs: Needs::Any,
     destroys: Destroys::Container,
     graceful: false,

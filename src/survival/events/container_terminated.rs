@@ -1,6 +1,6 @@
 //! The event `container-terminated`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::{
     fault,
     manifest::Object,
@@ -14,6 +14,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "container-terminated",
     help: "The container gets SIGTERM and restarts in its pod.",
     compose: Some("restart, up --force-recreate"),
+    traits: Traits { compose_without_volume: Some("up --force-recreate"), ..Traits::NONE },
     needs: Needs::Any,
     destroys: Destroys::Container,
     graceful: true,

@@ -1,7 +1,8 @@
 //! The event `disk-full`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Fills, Needs, Spec, Traits, settings};
 use crate::{
+    manifest::{Index, ManifestSet, roles::Redis},
     survival::{
         Error, Result, WhenFull,
         capacity::scale,
@@ -12,12 +13,14 @@ use crate::{
     target::Volume,
     wait::{self, Poll},
 };
+use serde_json::{Value, json};
 use std::{cell::Cell, time::Duration};
 
 pub(super) const SPEC: Spec = Spec {
     name: "disk-full",
     help: "The claim gets a full data set and its rewrite; then the volume is full for a while. Runs only when named.",
     compose: Some("disk full"),
+    traits: Traits { fills: Some(Fills::Volume), decided_by, ..Traits::NONE },
     needs: Needs::Request,
     destroys: Destroys::Container,
     graceful: false,
@@ -106,4 +109,9 @@ async fn keep_full(run: &Run, master: &Member, volume: &dyn Volume, persistence:
         run.while_it_runs(master, "the liveness probe to restart Redis", async |_, _| Ok(None::<()>)).await?;
     }
     Ok(when_full)
+}
+
+fn decided_by(set: &ManifestSet, redis: &Redis) -> Value {
+    let names = ["maxmemory", "auto-aof-rewrite-percentage", "auto-aof-rewrite-min-size", "stop-writes-on-bgsave-error"];
+    json!([settings(redis, &names), redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes)])
 }

@@ -1,6 +1,6 @@
 //! The event `failover`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Master, Needs, Spec, Traits};
 use crate::{
     fault::{self, Deletion},
     survival::{
@@ -18,6 +18,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "failover",
     help: "The master crashes and stays away until a replica takes over, twice; then a master freezes and resumes. A replica may be deleted between the crashes.",
     compose: Some("failover"),
+    traits: Traits { master: Some(Master::Down), ..Traits::NONE },
     needs: Needs::Replicas,
     destroys: Destroys::Pod,
     graceful: false,

@@ -1,6 +1,6 @@
 //! The event `master-isolated`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Master, Needs, Spec, Traits};
 use crate::{
     survival::{Error, Result, run::Run, view::View},
     target::{Capability, Loss},
@@ -11,6 +11,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "master-isolated",
     help: "The master is cut off from its replicas and Sentinels while clients still reach it.",
     compose: None,
+    traits: Traits { master: Some(Master::Isolated), ..Traits::NONE },
     needs: Needs::Replicas,
     destroys: Destroys::Nothing,
     graceful: false,

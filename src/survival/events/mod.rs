@@ -18,8 +18,10 @@ mod rollout;
 mod upgrade;
 
 use super::run::Run;
+use crate::manifest::{ManifestSet, roles::Redis};
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::{fmt, str::FromStr};
 
 macro_rules! registry {
@@ -69,6 +71,7 @@ pub(crate) struct Spec {
     help: &'static str,
     /// Its name for users of Docker Compose; `None` if it does not run by default there.
     compose: Option<&'static str>,
+    pub(crate) traits: Traits,
     pub(crate) needs: Needs,
     pub(crate) destroys: Destroys,
     /// Redis gets SIGTERM and its grace period.
@@ -77,6 +80,55 @@ pub(crate) struct Spec {
     pub(crate) disruptive: bool,
     /// Injects the fault, with proof that it happened, and heals what does not heal by itself.
     pub(super) inject: for<'r> fn(&'r Run) -> LocalBoxFuture<'r, super::Result>,
+}
+
+/// Properties that few events have.
+pub(crate) struct Traits {
+    /// Its other name, for users of Docker Compose.
+    alias: Option<&'static str>,
+    /// Its name in Docker Compose if the data lies in the container itself.
+    pub(crate) compose_without_volume: Option<&'static str>,
+    pub(crate) master: Option<Master>,
+    pub(crate) replacement: Option<Replacement>,
+    pub(crate) fills: Option<Fills>,
+    /// The settings that decide the result. `gate` runs an event on request if a change touches them.
+    pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
+}
+
+impl Traits {
+    const NONE: Self =
+        Self { alias: None, compose_without_volume: None, master: None, replacement: None, fills: None, decided_by: |_, _| Value::Null };
+}
+
+/// How an event keeps the master away, so that a replica should take over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Master {
+    Down,
+    /// Only clients reach it.
+    Isolated,
+}
+
+/// How a new pod may start while the old Redis still runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replacement {
+    /// The workload's update strategy decides.
+    ByStrategy,
+    /// Nothing waits for the old Redis.
+    Forced,
+}
+
+/// What an event at a limit fills.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fills {
+    Memory,
+    Volume,
+    /// Redis gets a full data set, which it must save and load.
+    DataSet,
+}
+
+/// The values of these settings, for [`Traits::decided_by`].
+fn settings(redis: &Redis, names: &[&str]) -> Value {
+    names.iter().map(|name| json!(redis.server.config.setting(name).map(|setting| &setting.values))).collect()
 }
 
 /// The deployments that an event can happen to.
@@ -134,11 +186,26 @@ impl Event {
 
     /// Its other name, for users of Docker Compose.
     pub(crate) fn alias(self) -> Option<&'static str> {
-        match self {
-            Self::PodDeleted => Some("container-removed"),
-            Self::NodeRebooted => Some("host-rebooted"),
-            _ => None,
-        }
+        self.traits().alias
+    }
+
+    pub(crate) fn traits(self) -> &'static Traits {
+        &self.spec().traits
+    }
+
+    /// Whether it begins with old manifests and applies the new ones over them.
+    pub(crate) fn changes_manifests(self) -> bool {
+        self.spec().needs == Needs::OldManifests
+    }
+
+    /// Whether `--data-size` applies to it.
+    pub(crate) fn uses_data_size(self) -> bool {
+        matches!(self.traits().fills, Some(Fills::Volume | Fills::DataSet))
+    }
+
+    /// The event that [`Self::words`] names.
+    pub(crate) fn from_words(words: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|event| event.words() == words)
     }
 
     /// The Docker Compose commands that do the same to a service, if there are any.

@@ -1,6 +1,6 @@
 //! The event `node-drained`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::{
     fault::FaultError,
     survival::{
@@ -13,6 +13,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "node-drained",
     help: "The node is cordoned and its pods are evicted, as for an upgrade.",
     compose: None,
+    traits: Traits::NONE,
     needs: Needs::Any,
     destroys: Destroys::Pod,
     graceful: true,

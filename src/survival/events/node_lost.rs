@@ -1,6 +1,6 @@
 //! The event `node-lost`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::{
     fault,
     survival::{
@@ -13,6 +13,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "node-lost",
     help: "The node stops and does not return; its pods are moved as soon as they no longer tolerate that.",
     compose: None,
+    traits: Traits::NONE,
     needs: Needs::Any,
     destroys: Destroys::Pod,
     graceful: false,

@@ -1,6 +1,6 @@
 //! The event `node-rebooted`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::{
     fault,
     survival::{
@@ -13,6 +13,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "node-rebooted",
     help: "The node stops without warning and is back before its pods are evicted.",
     compose: Some("host reboot"),
+    traits: Traits { alias: Some("host-rebooted"), ..Traits::NONE },
     needs: Needs::Any,
     destroys: Destroys::Memory,
     graceful: false,

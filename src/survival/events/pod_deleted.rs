@@ -1,6 +1,6 @@
 //! The event `pod-deleted`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::survival::{
     Result,
     run::{FaultKind, Run},
@@ -10,6 +10,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "pod-deleted",
     help: "The pod is deleted, as by `kubectl delete pod`.",
     compose: Some("down, up"),
+    traits: Traits { alias: Some("container-removed"), ..Traits::NONE },
     needs: Needs::Any,
     destroys: Destroys::Pod,
     graceful: true,

@@ -1,6 +1,6 @@
 //! The event `pod-force-deleted`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Replacement, Spec, Traits};
 use crate::survival::{
     Result,
     run::{FaultKind, Run},
@@ -10,6 +10,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "pod-force-deleted",
     help: "The pod is deleted by `--grace-period=0 --force`.",
     compose: None,
+    traits: Traits { replacement: Some(Replacement::Forced), ..Traits::NONE },
     needs: Needs::Any,
     destroys: Destroys::Pod,
     graceful: false,

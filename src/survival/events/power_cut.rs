@@ -1,6 +1,6 @@
 //! The event `power-cut`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits, settings};
 use crate::{
     survival::{Error, Result, run::Run, view::Member},
     target::{Capability, Disk},
@@ -14,6 +14,10 @@ pub(super) const SPEC: Spec = Spec {
     name: "power-cut",
     help: "All nodes of Redis lose their power while clients write, and what was not synced is dropped. Runs only when named.",
     compose: Some("power cut"),
+    traits: Traits {
+        decided_by: |_, redis| settings(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"]),
+        ..Traits::NONE
+    },
     needs: Needs::Request,
     destroys: Destroys::Memory,
     graceful: false,

@@ -1,8 +1,9 @@
 //! The event `restart-at-capacity`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Fills, Needs, Spec, Traits, settings};
 use crate::{
     fault::{self, Deletion},
+    manifest::{ManifestSet, roles::Redis},
     survival::{
         Error, Result,
         capacity::scale,
@@ -11,11 +12,13 @@ use crate::{
     },
     wait::Poll,
 };
+use serde_json::{Value, json};
 
 pub(super) const SPEC: Spec = Spec {
     name: "restart-at-capacity",
     help: "The pod is deleted while Redis has as much data as the manifests allow, or `--data-size`. Runs only when named.",
     compose: Some("restart at capacity"),
+    traits: Traits { fills: Some(Fills::DataSet), decided_by, ..Traits::NONE },
     needs: Needs::Request,
     destroys: Destroys::Pod,
     graceful: true,
@@ -104,4 +107,12 @@ async fn watch_loading(run: &Run, old: &Member, before: &View) -> Result {
         })
     })
     .await
+}
+
+fn decided_by(set: &ManifestSet, redis: &Redis) -> Value {
+    let id = &redis.server.id;
+    let field = |pointer: String| set.get(&id.workload).and_then(|workload| workload.at(&pointer));
+    let grace = id.pointer.rsplit_once("/containers/").and_then(|(pod, _)| field(format!("{pod}/terminationGracePeriodSeconds")));
+    let probes = ["startupProbe", "livenessProbe", "readinessProbe"].map(|probe| field(format!("{}/{probe}", id.pointer)));
+    json!([settings(redis, &["maxmemory"]), probes, grace])
 }

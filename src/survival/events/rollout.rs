@@ -1,6 +1,6 @@
 //! The event `rollout`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Replacement, Spec, Traits};
 use crate::{
     fault::{self, Deletion},
     survival::{Result, run::Run, view::Member},
@@ -10,6 +10,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "rollout",
     help: "The workload is restarted, as by `kubectl rollout restart`.",
     compose: None,
+    traits: Traits { replacement: Some(Replacement::ByStrategy), ..Traits::NONE },
     needs: Needs::Any,
     destroys: Destroys::Pod,
     graceful: true,

@@ -1,12 +1,13 @@
 //! The event `upgrade`.
 
-use super::{Destroys, Needs, Spec};
+use super::{Destroys, Needs, Spec, Traits};
 use crate::survival::{Error, Result, run::Run};
 
 pub(super) const SPEC: Spec = Spec {
     name: "upgrade",
     help: "The old manifests (`--from`) run and get data. The new ones are applied over them, then rolled back.",
     compose: Some("up with the change"),
+    traits: Traits::NONE,
     needs: Needs::OldManifests,
     destroys: Destroys::Pod,
     graceful: true,

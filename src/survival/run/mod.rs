@@ -264,7 +264,7 @@ impl Run {
     pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
         let (settled, is_upgraded) = {
             let observation = self.observation.borrow();
-            (observation.after.as_ref().map(|after| after.problems.is_empty()), observation.event == Some(Event::Upgrade))
+            (observation.after.as_ref().map(|after| after.problems.is_empty()), observation.is_upgrade())
         };
         // An upgrade has waited for its own recovery.
         if let Some(recovered) = settled.filter(|recovered| !recovered || is_upgraded) {

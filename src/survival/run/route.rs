@@ -9,7 +9,7 @@ use crate::{
     survival::{
         Result,
         deployment::LIMITS,
-        observation::ServiceSample,
+        observation::{ClientRoute, ServiceSample},
         view::{Member, Topology, View},
     },
     target::is_of,
@@ -18,7 +18,6 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
-use crate::survival::observation::ClientRoute;
 
 /// Connections per Service. One replica behind it, beside the master, is missed once in a million samples.
 const CONNECTIONS: usize = 20;

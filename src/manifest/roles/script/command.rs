@@ -154,8 +154,8 @@ impl Reader<'_> {
             self.hidden.push((shown(&path), place));
         }
         for (text, above) in parts.iter().flatten() {
- self.script(text, above, words.clone());
-}
+            self.script(text, above, words.clone());
+        }
         parts.is_some()
     }
 

@@ -1,8 +1,5 @@
 use super::*;
-use crate::manifest::{
-    Container, ManifestSet, Workload,
-    roles::mounted::File,
-};
+use crate::manifest::{Container, ManifestSet, Workload, roles::mounted::File};
 use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
 
@@ -170,20 +167,20 @@ fn no_script_makes_it_stumble() {
     }
 }
 
-    proptest! {
-        #![proptest_config(crate::seeded(256))]
+proptest! {
+    #![proptest_config(crate::seeded(256))]
 
-        #[test]
-        fn arguments_go_to_each_start_and_nowhere_else(
-            before in select(vec!["", "if [ $A = 'a;b' ]; then ", "echo starting redis-server && ", "until getent hosts redis-sentinel; do sleep 1; done; ", "*-0) "]),
-            arguments in vec(select(vec![" --save ''", " \"a; #b\"", " $(echo $A | cut -c1-9)", " 2>&1 -", " a\\;b", " ä#b"]), 0..4),
-            starts in select(vec![&["exec"][..], &["exec", "A=b exec"], &["exec gosu redis"]]),
-            after in select(vec!["", " 2>&1", " \\", "; fi", " ;;", " &", " | tee log", " || exit 1", " # a; redis-server"]),
-        ) {
-            let line = |more: &str| {
-                let starts: Vec<String> = starts.iter().map(|start| format!("{start} redis-server{}{more}", arguments.concat())).collect();
-                format!("{before}{}{after}", starts.join("; else "))
-            };
-            prop_assert_eq!(with_arguments(&line(""), Runs::Redis, "--new yes"), Some(line(" --new yes")));
-        }
+    #[test]
+    fn arguments_go_to_each_start_and_nowhere_else(
+        before in select(vec!["", "if [ $A = 'a;b' ]; then ", "echo starting redis-server && ", "until getent hosts redis-sentinel; do sleep 1; done; ", "*-0) "]),
+        arguments in vec(select(vec![" --save ''", " \"a; #b\"", " $(echo $A | cut -c1-9)", " 2>&1 -", " a\\;b", " ä#b"]), 0..4),
+        starts in select(vec![&["exec"][..], &["exec", "A=b exec"], &["exec gosu redis"]]),
+        after in select(vec!["", " 2>&1", " \\", "; fi", " ;;", " &", " | tee log", " || exit 1", " # a; redis-server"]),
+    ) {
+        let line = |more: &str| {
+            let starts: Vec<String> = starts.iter().map(|start| format!("{start} redis-server{}{more}", arguments.concat())).collect();
+            format!("{before}{}{after}", starts.join("; else "))
+        };
+        prop_assert_eq!(with_arguments(&line(""), Runs::Redis, "--new yes"), Some(line(" --new yes")));
     }
+}
