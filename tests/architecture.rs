@@ -1,4 +1,4 @@
-//! Keeps `ARCHITECTURE.md` true: the map, the doors, and the rules that no lint knows.
+//! Keeps `ARCHITECTURE.md` true: the map, the owners of dependencies, and the rules that no lint knows.
 
 #[path = "architecture/imports.rs"]
 mod imports;
@@ -45,40 +45,40 @@ fn sources(folder: &str) -> Vec<PathBuf> {
     found
 }
 
-/// A room: a file directly in `src/`, or a folder with its `mod.rs`, the targets' rooms among them.
-fn rooms() -> BTreeMap<String, String> {
-    let mut rooms = BTreeMap::new();
+/// A module: a file directly in `src/`, or a folder with its `mod.rs`, the targets' modules among them.
+fn modules() -> BTreeMap<String, String> {
+    let mut modules = BTreeMap::new();
     for path in sources("src") {
         let name = path.to_string_lossy().replace('\\', "/");
         let depth = name.matches('/').count();
-        let is_room = depth == 1 || (name.ends_with("/mod.rs") && (depth == 2 || name.starts_with("src/target/")));
-        if is_room && name != "src/lib.rs" && name != "src/main.rs" {
+        let is_module = depth == 1 || (name.ends_with("/mod.rs") && (depth == 2 || name.starts_with("src/target/")));
+        if is_module && name != "src/lib.rs" && name != "src/main.rs" {
             let first = read(&path).lines().next().unwrap_or_default().to_owned();
             let sentence = first.strip_prefix("//! ").unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
-            rooms.insert(name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned());
+            modules.insert(name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned());
         }
     }
-    rooms
+    modules
 }
 
 #[test]
-fn the_map_is_made_from_the_rooms_own_first_sentences() {
+fn the_map_is_made_from_the_modules_own_first_sentences() {
     let _alone = PAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let page = read("ARCHITECTURE.md");
     let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the map's beginning");
     let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the map's end");
-    let mut map = String::from("\n| room | responsibility |\n|---|---|\n");
-    for (room, sentence) in rooms() {
-        map.push_str(&format!("| `{room}` | {sentence} |\n"));
+    let mut map = String::from("\n| module | responsibility |\n|---|---|\n");
+    for (module, sentence) in modules() {
+        map.push_str(&format!("| `{module}` | {sentence} |\n"));
     }
     support::same_as_file("ARCHITECTURE.md", &format!("{before}{BEGIN}{map}{END}{after}"));
 }
 
 #[test]
-fn every_room_says_what_it_is_for_in_a_sentence() {
-    for (room, sentence) in rooms() {
-        assert!(sentence.ends_with(['.', ':']), "{room}: {sentence:?} is no sentence");
-        assert!(sentence.split_whitespace().count() >= 3, "{room}: {sentence:?} says too little");
+fn every_module_says_what_it_is_for_in_a_sentence() {
+    for (module, sentence) in modules() {
+        assert!(sentence.ends_with(['.', ':']), "{module}: {sentence:?} is no sentence");
+        assert!(sentence.split_whitespace().count() >= 3, "{module}: {sentence:?} says too little");
     }
 }
 
@@ -105,17 +105,17 @@ fn every_path_that_the_pages_name_exists() {
     }
 }
 
-/// Dependencies that the package names, and whether each is everywhere's or has doors.
-fn doors() -> BTreeMap<String, Vec<String>> {
+/// Dependencies that the package names, and the modules that own each.
+fn owners() -> BTreeMap<String, Vec<String>> {
     let page = read("ARCHITECTURE.md");
-    let (_, section) = page.split_once("## Doors").expect("ARCHITECTURE.md has a section on doors");
+    let (_, section) = page.split_once("## Dependencies").expect("ARCHITECTURE.md has a section on dependencies");
     let section = section.split("\n## ").next().unwrap_or_default();
     let rows = section.lines().filter(|line| line.starts_with("| `"));
     rows.flat_map(|row| {
         let mut cells = row.trim_matches('|').split('|');
-        let (names, doors) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
-        let doors: Vec<String> = code_spans(doors).map(ToOwned::to_owned).collect();
-        code_spans(names).map(|name| (name.to_owned(), doors.clone())).collect::<Vec<_>>()
+        let (names, owners) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
+        let owners: Vec<String> = code_spans(owners).map(ToOwned::to_owned).collect();
+        code_spans(names).map(|name| (name.to_owned(), owners.clone())).collect::<Vec<_>>()
     })
     .collect()
 }
@@ -129,9 +129,9 @@ fn dependencies() -> BTreeSet<String> {
 }
 
 #[test]
-fn every_dependency_has_its_row_among_the_doors() {
-    let named: BTreeSet<String> = doors().into_keys().collect();
-    assert_eq!(named, dependencies(), "ARCHITECTURE.md, section Doors (left), and Cargo.toml (right) name different dependencies");
+fn every_dependency_has_its_row() {
+    let named: BTreeSet<String> = owners().into_keys().collect();
+    assert_eq!(named, dependencies(), "ARCHITECTURE.md, section Dependencies (left), and Cargo.toml (right) name different dependencies");
 }
 
 /// Whether a line of code names something of this crate: `nix::…`, not `super::nix::…` or `my_nix::…`.
@@ -141,7 +141,7 @@ fn names(line: &str, dependency: &str) -> bool {
         .any(|(at, _)| !line[..at].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_' || letter == ':'))
 }
 
-/// Whether a room of ours goes by the dependency's name in this file: `mod base64;`, `use super::{base64, …}`.
+/// Whether a module of ours goes by the dependency's name in this file: `mod base64;`, `use super::{base64, …}`.
 fn is_our_own(text: &str, dependency: &str) -> bool {
     text.split(';').map(|statement| statement.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<String>()).any(
         |statement| {
@@ -153,26 +153,26 @@ fn is_our_own(text: &str, dependency: &str) -> bool {
 }
 
 #[test]
-fn each_dependency_comes_in_by_its_doors_only() {
-    let doors = doors();
+fn only_its_owners_import_a_dependency() {
+    let owners = owners();
     let mut strays = Vec::new();
     for path in sources("src") {
         let name = path.to_string_lossy().into_owned();
         let text = read(&path);
-        for (dependency, doors) in doors.iter().filter(|(_, doors)| !doors.is_empty()) {
+        for (dependency, owners) in owners.iter().filter(|(_, owners)| !owners.is_empty()) {
             let krate = dependency.replace('-', "_");
-            let allowed = doors.iter().any(|door| name == *door || name.starts_with(&format!("{}/", door.trim_end_matches('/'))));
+            let allowed = owners.iter().any(|owner| name == *owner || name.starts_with(&format!("{}/", owner.trim_end_matches('/'))));
             if allowed || is_our_own(&text, &krate) {
                 continue;
             }
             let code = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
             strays.extend(code.filter(|(_, line)| names(line, &krate)).map(|(number, _)| {
                 let number = number + 1;
-                format!("{name}:{number}: {dependency} comes in by {} only", doors.join(", "))
+                format!("{name}:{number}: {dependency} may be imported by {} only", owners.join(", "))
             }));
         }
     }
-    assert!(strays.is_empty(), "ask the room that has it, or add a door to ARCHITECTURE.md:\n{}", strays.join("\n"));
+    assert!(strays.is_empty(), "call its owner, or add an owner to ARCHITECTURE.md:\n{}", strays.join("\n"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Shows what became of a run; it knows verdicts and evidence only, and decides nothing.
+//! Shows the progress and the verdict of a run, in each format. It decides nothing.
 
 mod capacity;
 mod causes;

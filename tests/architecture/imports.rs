@@ -1,4 +1,4 @@
-//! Which room imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a circle.
+//! Which module imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a circle.
 
 use super::{PAGE, read, sources, support};
 use std::{
@@ -14,8 +14,8 @@ fn imports(folder: &str, prefixes: &[&str]) -> BTreeMap<String, BTreeSet<String>
     let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for path in sources(folder) {
         let name = path.to_string_lossy().into_owned();
-        let room = name.trim_start_matches(folder).trim_start_matches('/').split(['/', '.']).next().unwrap_or_default().to_owned();
-        if ["lib", "main", "mod"].contains(&room.as_str()) || name.ends_with("tests.rs") {
+        let module = name.trim_start_matches(folder).trim_start_matches('/').split(['/', '.']).next().unwrap_or_default().to_owned();
+        if ["lib", "main", "mod"].contains(&module.as_str()) || name.ends_with("tests.rs") {
             continue;
         }
         let text = read(&path);
@@ -26,8 +26,8 @@ fn imports(folder: &str, prefixes: &[&str]) -> BTreeMap<String, BTreeSet<String>
             .lines()
             .filter(|line| !line.trim_start().starts_with("//"))
             .collect();
-        let imported = prefixes.iter().flat_map(|prefix| code.split(*prefix).skip(1)).flat_map(first_names).filter(|other| *other != room);
-        all.entry(room.clone()).or_default().extend(imported);
+        let imported = prefixes.iter().flat_map(|prefix| code.split(*prefix).skip(1)).flat_map(first_names).filter(|other| *other != module);
+        all.entry(module.clone()).or_default().extend(imported);
     }
     all
 }
@@ -53,26 +53,26 @@ fn first_names(after: &str) -> Vec<String> {
     names
 }
 
-/// Everything that a room imports, straight or through others.
+/// Everything that a module imports, straight or through others.
 fn reached<'g>(from: &str, graph: &'g BTreeMap<String, BTreeSet<String>>) -> BTreeSet<&'g str> {
     let mut reached = BTreeSet::new();
     let mut next: Vec<&str> = graph.get(from).into_iter().flatten().map(String::as_str).collect();
-    while let Some(room) = next.pop() {
-        if reached.insert(room) {
-            next.extend(graph.get(room).into_iter().flatten().map(String::as_str));
+    while let Some(module) = next.pop() {
+        if reached.insert(module) {
+            next.extend(graph.get(module).into_iter().flatten().map(String::as_str));
         }
     }
     reached
 }
 
 fn circle(graph: &BTreeMap<String, BTreeSet<String>>) -> Vec<&String> {
-    graph.keys().filter(|room| reached(room, graph).contains(room.as_str())).collect()
+    graph.keys().filter(|module| reached(module, graph).contains(module.as_str())).collect()
 }
 
 #[test]
-fn no_room_imports_itself_through_others() {
+fn no_module_imports_itself_through_others() {
     let graph = imports("src", &["crate::"]);
-    assert!(circle(&graph).is_empty(), "these rooms import each other in a circle: {:?}", circle(&graph));
+    assert!(circle(&graph).is_empty(), "these modules import each other in a circle: {:?}", circle(&graph));
 }
 
 /// The type `World` aside, to which every phrase speaks.
@@ -121,13 +121,13 @@ fn the_picture_of_the_imports_is_drawn_from_the_code() {
     let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the picture's end");
     let graph = imports("src", &["crate::"]);
     let mut picture = String::from("\n```mermaid\nflowchart LR\n");
-    for (room, imported) in &graph {
+    for (module, imported) in &graph {
         // An arrow that others already make is left out.
         let around =
             |other: &&String| !imported.iter().any(|between| between != *other && reached(between, &graph).contains(other.as_str()));
         let straight: Vec<&str> = imported.iter().filter(around).map(String::as_str).collect();
         if !straight.is_empty() {
-            picture.push_str(&format!("  {room} --> {}\n", straight.join(" & ")));
+            picture.push_str(&format!("  {module} --> {}\n", straight.join(" & ")));
         }
     }
     support::same_as_file("ARCHITECTURE.md", &format!("{before}{BEGIN}{picture}```\n{END}{after}"));
