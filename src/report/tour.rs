@@ -47,7 +47,7 @@ fn measurements(history: &History) -> Option<String> {
     let last = |kind| history.events.iter().rfind(|event| event.kind == kind);
     let new_master = last(EventKind::SwitchMaster).and(last(EventKind::Writable)).map(|event| event.what.clone());
     let loss = match &history.loss {
-        Some(loss) => format!("{} lost", plural(loss.writes, "acknowledged write")),
+        Some(loss) => format!("{} lost, as expected", plural(loss.writes, "acknowledged write")),
         None => "no acknowledged write lost".to_owned(),
     };
     let outage = history.outage.as_ref().map(|outage| format!("down {}", seconds(outage.span.time())));
