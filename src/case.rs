@@ -123,7 +123,7 @@ impl Case {
 
     /// The same cases, those of a generic feature once for each Redis where their set has several; the scenario's name then says which.
     ///
-    /// A set that cannot be read keeps its cases: their first step tells why.
+    /// A set that cannot be read keeps its cases: their first step reports why.
     pub async fn for_each_redis(cases: Vec<Self>) -> Vec<Self> {
         let mut all = Vec::new();
         for case in cases {

@@ -190,7 +190,7 @@ impl Config {
         let mut config = Self::parse(&text, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
         for (image, program) in &mut config.images {
-            // A bare name is looked up in PATH by whoever starts it.
+            // A bare name is looked up in PATH when it is started.
             if program.components().count() > 1 {
                 *program = existing(folder, program, path, format!("images.{image}"))?;
             }

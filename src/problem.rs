@@ -20,7 +20,7 @@ impl Problem {
     }
 
     /// The message and every cause, one a line.
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let mut text = format!("error: {}", self.error);
         for cause in self.error.chain().skip(1) {
             text.push_str(&format!("\n  because: {}", cause.to_string().replace('\n', "\n    ")));

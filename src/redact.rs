@@ -36,7 +36,7 @@ struct Known {
     ordinary: Ordinary,
     /// Hashes of the sets of objects that were searched: most scenarios bring the same ones.
     searched: HashSet<u64>,
-    /// Made when something is to be written, and anew when there is more to know.
+    /// Made when something is to be written, and again when there is more to know.
     patterns: OnceLock<Patterns>,
 }
 
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_object_tells_its_values_but_an_address_without_password_stays_readable() {
+    fn a_secret_object_shows_its_values_but_an_address_without_password_stays_readable() {
         let redactor = Redactor::default();
         redactor.object(&json!({"kind": "Secret", "data": {"password": "aHVudGVyMjI="},
             "stringData": {"redis-url": "redis://redis:6379", "other-url": "redis://:tops3cret@redis:6379", "redis.conf": "port 6379\nrequirepass \"fr0mfile\"\n"}}));

@@ -44,7 +44,7 @@ pub struct Runner {
     pub store: Store,
     /// What stays up afterwards.
     pub keeping: Keeping,
-    /// Who is told.
+    /// Receives the progress events.
     pub events: UnboundedSender<Event>,
     /// Ends the run early.
     pub cancel: CancellationToken,
@@ -130,14 +130,14 @@ impl Runner {
         places: &Arc<Places>,
     ) -> Result<ScenarioResult, Attempt> {
         let (index, began) = (attempt.index, Instant::now());
-        self.tell(Event::ScenarioStarted { index });
+        self.emit(Event::ScenarioStarted { index });
         let evidence = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
             Ok(evidence) => evidence,
             Err(error) => {
                 let message = format!("{:#}", anyhow::Error::from(error));
                 let outcome = Outcome::Broken { step: String::new(), message };
                 let result = self.result(case, left_alone(places, case, outcome).await, began);
-                self.tell(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+                self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
                 return Ok(result);
             }
         };
@@ -189,10 +189,10 @@ impl Runner {
         }
         if again {
             let why = if stalled.is_some() { "after a stall" } else { "without the exporter that crashes" };
-            self.tell(Event::StepStarted { index, text: format!("waits to run again {why}") });
+            self.emit(Event::StepStarted { index, text: format!("waits to run again {why}") });
             return Err(Attempt { index, number: attempt.number + 1, stalled });
         }
-        self.tell(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+        self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         if stays {
             self.keeping.keep(result.clone(), world);
         }
@@ -227,7 +227,7 @@ impl Runner {
                 }
             }
             self.store.redactor().learn_from_output(text.as_bytes());
-            self.tell(Event::StepStarted { index, text: self.store.redactor().text(&text) });
+            self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
             world.evidence().timeline("step", serde_json::json!({ "text": text }));
             let (start, clients) = (Instant::now(), world.clients());
             let ended = tokio::select! {
@@ -281,29 +281,29 @@ impl Runner {
         let (events, redactor) = (self.events.clone(), self.store.redactor().clone());
         move |waiting| {
             let waiting = waiting.map(|waiting| Waiting { what: redactor.text(&waiting.what), ..waiting });
-            tell(&events, Event::StepWaits { index, waiting });
+            emit(&events, Event::StepWaits { index, waiting });
         }
     }
 
     /// Reports the progress of clients that were writing before the step; never returns.
     async fn follow(&self, index: usize, clients: Option<watch::Receiver<Progress>>) -> Infallible {
-        let (mut told, mut go_on) = (None::<Instant>, true);
+        let (mut sent, mut go_on) = (None::<Instant>, true);
         if let Some(mut clients) = clients {
             while go_on {
                 go_on = clients.changed().await.is_ok();
                 // The first and the last news come at once.
-                if !go_on || told.is_none_or(|told| told.elapsed() >= OFTEN) {
-                    told = Some(Instant::now());
+                if !go_on || sent.is_none_or(|sent| sent.elapsed() >= OFTEN) {
+                    sent = Some(Instant::now());
                     let Progress { acknowledged, refused, unknown, ended } = *clients.borrow_and_update();
-                    self.tell(Event::ClientsWrote { index, acknowledged, failed: refused + unknown, ended });
+                    self.emit(Event::ClientsWrote { index, acknowledged, failed: refused + unknown, ended });
                 }
             }
         }
         std::future::pending().await
     }
 
-    fn tell(&self, event: Event) {
-        tell(&self.events, event);
+    fn emit(&self, event: Event) {
+        emit(&self.events, event);
     }
 }
 
@@ -315,7 +315,7 @@ async fn left_alone(places: &Places, case: &Case, outcome: Outcome) -> Outcome {
     outcome
 }
 
-fn tell(events: &UnboundedSender<Event>, event: Event) {
+fn emit(events: &UnboundedSender<Event>, event: Event) {
     // The listener ends before us only when its output is gone, which ends the run by other means.
     if events.send(event).is_err() {
         tracing::debug!("nobody listens to events any more");
@@ -323,7 +323,7 @@ fn tell(events: &UnboundedSender<Event>, event: Event) {
 }
 
 /// The words of a panic.
-fn said(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     panic
         .downcast_ref::<String>()
         .cloned()
@@ -353,7 +353,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waits_of_a_step_become_events_without_secrets() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let (events, mut heard) = unbounded_channel();
+        let (events, mut received) = unbounded_channel();
         let store = Store::open(folder.path(), "r", Clock::start()).expect("opens");
         store.redactor().secret(b"hunter22");
         let cancel = CancellationToken::new();
@@ -362,12 +362,12 @@ mod tests {
         let began = time::Instant::now().into_std();
         let step = crate::wait::at_most(Duration::from_secs(9), "the answer to AUTH hunter22", std::future::pending::<()>());
         watched(runner.waits_of(3), step).await;
-        let told: Vec<(usize, Option<Waiting>)> = std::iter::from_fn(|| match heard.try_recv() {
+        let sent: Vec<(usize, Option<Waiting>)> = std::iter::from_fn(|| match received.try_recv() {
             Ok(Event::StepWaits { index, waiting }) => Some((index, waiting)),
             _ => None,
         })
         .collect();
         let waiting = Waiting { what: "the answer to AUTH [redacted]".into(), until: began + Duration::from_secs(9) };
-        assert_eq!(told, [(3, Some(waiting)), (3, None)]);
+        assert_eq!(sent, [(3, Some(waiting)), (3, None)]);
     }
 }

@@ -37,7 +37,7 @@ pub(crate) const REFUTED: &str = "refuted as written: ";
 pub enum Outcome {
     /// Every step held.
     Passed,
-    /// The system under test broke the promise: the step that saw it, and what it saw.
+    /// The system under test broke the guarantee: the step that saw it, and what it saw.
     Failed {
         /// The step's text, with its keyword.
         step: String,
@@ -56,7 +56,7 @@ pub enum Outcome {
         /// Who left it out, and why.
         reason: String,
     },
-    /// We could not tell; never counted as passed.
+    /// We gave no result; never counted as passed.
     Broken {
         /// The step at which we lost sight, with its keyword; empty outside steps.
         step: String,
@@ -74,7 +74,7 @@ pub struct ScenarioResult {
     pub feature: String,
     /// The guarantee's id: `MCP-P5`.
     pub guarantee: String,
-    /// The promise in one sentence: the Rule's name.
+    /// The guarantee in one sentence: the Rule's name.
     pub promise: String,
     /// The scenario's name; an outline's row has its values in it.
     pub scenario: String,

@@ -93,7 +93,7 @@ impl Repository {
         found.map(|id| text(&id)).map_err(|_| VersionError::Unknown(name.to_owned()))
     }
 
-    /// Where two commits part; `None` where nothing here tells, as in a shallow clone.
+    /// Where two commits part; `None` where that is unknown, as in a shallow clone.
     #[must_use]
     pub fn fork(&self, one: &str, other: &str) -> Option<String> {
         self.answer(&["merge-base", one, other]).ok().map(|id| text(&id)).filter(|id| !id.is_empty())

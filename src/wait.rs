@@ -69,7 +69,7 @@ impl Until {
     ///
     /// # Errors
     /// [`TimedOut`] with the last look when the limit has passed; an error of `look` itself ends the wait at once.
-    pub async fn met<T, E, F>(mut self, what: impl Into<String>, mut look: impl FnMut() -> F) -> Result<T, E>
+    pub async fn met<T, E, F>(mut self, what: impl Into<String>, mut observe: impl FnMut() -> F) -> Result<T, E>
     where
         F: Future<Output = Result<Look<T>, E>>,
         E: From<TimedOut>,
@@ -81,7 +81,7 @@ impl Until {
         let mut last = String::from("nothing, no look came back in time");
         let mut blind = true;
         loop {
-            match tokio::time::timeout_at(deadline, look()).await {
+            match tokio::time::timeout_at(deadline, observe()).await {
                 Ok(Ok(Look::Ready(value))) => return Ok(value),
                 Ok(Ok(Look::NotYet(seen))) => (last, blind) = (seen, false),
                 Ok(Err(error)) => return Err(error),
@@ -102,7 +102,7 @@ impl Until {
     }
 }
 
-/// Gives work that tells by itself when it is done at most `limit`; nothing when that has passed.
+/// Gives work that reports by itself when it is done at most `limit`; nothing when that has passed.
 pub async fn at_most<F: Future>(limit: Duration, what: &str, work: F) -> Option<F::Output> {
     let deadline = Instant::now() + limit;
     let _open = Open::new(what, deadline);

@@ -54,7 +54,7 @@ impl Deployment {
     }
 }
 
-/// What was applied, and what that came to, once somebody has done it.
+/// What was applied, and what that came to, once a case has done it.
 type AppliedOnce = OnceCell<(Vec<Object>, Applied)>;
 
 /// A place that several cases share.
@@ -111,7 +111,7 @@ impl Places {
         cell.get_or_try_init(|| self.provider.start(&name, false)).await.cloned()
     }
 
-    /// What was applied in a place that the case shares, and what that came to: whoever comes first applies it for all, since to apply it
+    /// What was applied in a place that the case shares, and what that came to: the first case applies it for all, since to apply it
     /// again would undo what others have started there since. `None` for a case that has a place of its own.
     pub fn applied(&self, case: &Case) -> Option<Arc<AppliedOnce>> {
         let deployment = Deployment::of(case)?;
@@ -155,7 +155,7 @@ impl Places {
 ///
 /// Those that need a cluster for themselves come first, while there is nobody to wait for; then the long ones; those that share a place
 /// follow each other, so that nobody who waits for them keeps them from coming to an end. Of the others those that deploy more come first:
-/// they take longer, and whoever begins late ends late.
+/// they take longer, and a case that begins late ends late.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
     let mut order = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
@@ -180,7 +180,7 @@ pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
         if case.is_tagged(WAITS) {
             *weight = 0;
         } else if Deployment::of(case).is_some_and(|own| !deployed.insert(own)) {
-            // Whoever joins somebody's deployment takes nearly nothing.
+            // A case that shares a deployment takes nearly nothing.
             *weight = 1;
         }
     }

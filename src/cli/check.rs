@@ -4,7 +4,7 @@ use super::{
     Arguments, Problem,
     charts::ChartFlags,
     list::inventory,
-    output::{print, tell},
+    output::{print, print_error},
     report_file::{ReportFile, among},
 };
 use crate::{
@@ -139,7 +139,7 @@ pub(super) struct Explain {
 impl Explain {
     pub(super) fn run(&self) -> Result<(), Problem> {
         let Some(id) = &self.id else {
-            tell("`redis-conformance explain ID` explains one of these rules.");
+            print_error("`redis-conformance explain ID` explains one of these rules.");
             return print(&(rules::ids().join("\n") + "\n"));
         };
         print(&rules::explain(id).ok_or_else(|| match near(id, rules::ids()) {

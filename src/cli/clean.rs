@@ -1,4 +1,4 @@
-//! `clean`: mends and removes what killed runs left, and says what it did.
+//! `clean`: repairs and removes what killed runs left, and says what it did.
 
 use super::{Problem, output::print};
 use crate::{target::local::node, verdict::Exit};
@@ -31,18 +31,18 @@ fn of_docker() -> Result<Vec<(String, bool)>, Problem> {
     Ok(removed.into_iter().map(|id| (format!("removed the container {id}"), true)).collect())
 }
 
-/// What was mended on clusters, and whether it could be.
+/// What was repaired on clusters, and whether it could be.
 #[cfg(feature = "kube")]
 fn of_clusters() -> Result<Vec<(String, bool)>, Problem> {
-    use crate::target::kube::mend_all;
+    use crate::target::kube::repair_all;
     use anyhow::Context as _;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-    let mended = runtime.block_on(mend_all())?;
+    let repaired = runtime.block_on(repair_all())?;
     let line = |what: String, problem: Option<String>| match problem {
         None => (what, true),
         Some(problem) => (format!("not done: {what}\n  because: {problem}"), false),
     };
-    Ok(mended.into_iter().map(|mended| line(mended.what, mended.problem)).collect())
+    Ok(repaired.into_iter().map(|repaired| line(repaired.what, repaired.problem)).collect())
 }
 
 #[cfg(not(feature = "kube"))]

@@ -149,7 +149,7 @@ impl Demo {
             remarks = vec![remarks.join("\n"), NEXT_COMMAND.to_owned()];
         }
         for remark in remarks {
-            session.tell(Event::Remark(remark));
+            session.emit(Event::Remark(remark));
         }
         session.finish();
         let recorded = kept.recv().context("the recording is lost").map_err(Problem::from).and_then(|recording| self.keep(&recording));
@@ -179,7 +179,7 @@ impl Demo {
         let keys = terminal.then(|| BufReader::new(tokio::io::stdin()).lines());
         let mut reader = Reader { time, keys };
         for (number, case) in scenes.iter().enumerate() {
-            session.tell(Event::SceneOpened {
+            session.emit(Event::SceneOpened {
                 number: format!("{} of {}", number + 1, scenes.len()),
                 document: case.feature.clone(),
                 guarantee: case.guarantee.clone(),
@@ -204,8 +204,8 @@ impl Demo {
         }
         let mut scenes: Vec<Case> = Vec::new();
         let breaks = |case: &Case| case.scenario.steps.iter().any(|step| step.keyword.trim() == "When");
-        let (telling, quiet): (Vec<Case>, Vec<Case>) = others.into_iter().partition(breaks);
-        for case in if telling.is_empty() { quiet } else { telling } {
+        let (with_faults, quiet): (Vec<Case>, Vec<Case>) = others.into_iter().partition(breaks);
+        for case in if with_faults.is_empty() { quiet } else { with_faults } {
             if scenes.len() < SCENES && scenes.iter().all(|scene| scene.guarantee != case.guarantee) {
                 scenes.push(case);
             }

@@ -19,7 +19,7 @@ pub(super) struct Need {
     pub(super) required: Required,
     /// The command that gets it.
     pub(super) remedy: &'static str,
-    pub(super) look: fn(&Arguments) -> Found,
+    pub(super) detect: fn(&Arguments) -> Found,
 }
 
 /// Whether `verify` cannot run at all without something.
@@ -39,7 +39,7 @@ impl Need {
 
 /// Prints the result of each check. The exit code says whether `verify` can run.
 pub(super) fn run(arguments: &Arguments, style: &Style) -> Result<Exit, Problem> {
-    let found: Vec<(&Need, Found)> = checks::NEEDS.iter().map(|need| (need, (need.look)(arguments))).collect();
+    let found: Vec<(&Need, Found)> = checks::NEEDS.iter().map(|need| (need, (need.detect)(arguments))).collect();
     print(&render(&found, style))?;
     let usable = found.iter().all(|(need, found)| !need.is_required() || matches!(found, Found::Yes(_)));
     Ok(if usable { Exit::Conformant } else { Exit::Unusable })
@@ -50,12 +50,12 @@ fn render(found: &[(&Need, Found)], style: &Style) -> String {
     let width = found.iter().map(|(need, _)| need.name.len()).max().unwrap_or(0);
     let mut missing = 0;
     for (need, found) in found {
-        let (sign, told) = match found {
-            Found::Yes(told) => (style.paint(Paint::Good, "✓"), told.clone()),
-            Found::No(told) if need.is_required() => (style.paint(Paint::Bad, "✗"), told.clone()),
-            Found::No(told) => (style.paint(Paint::Odd, "–"), told.clone()),
+        let (sign, detail) = match found {
+            Found::Yes(detail) => (style.paint(Paint::Good, "✓"), detail.clone()),
+            Found::No(detail) if need.is_required() => (style.paint(Paint::Bad, "✗"), detail.clone()),
+            Found::No(detail) => (style.paint(Paint::Odd, "–"), detail.clone()),
         };
-        let _ = writeln!(out, "{sign} {:width$}  {told}", need.name);
+        let _ = writeln!(out, "{sign} {:width$}  {detail}", need.name);
         if let Found::No(_) = found {
             missing += usize::from(need.is_required());
             let _ = writeln!(out, "  {:width$}  {}", "", style.paint(Paint::Quiet, format!("for: {}", need.purpose)));
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     fn need(name: &'static str, required: Required) -> Need {
-        Need { name, purpose: "standing in for Redis", required, remedy: "apt-get install it", look: |_| Found::No(String::new()) }
+        Need { name, purpose: "standing in for Redis", required, remedy: "apt-get install it", detect: |_| Found::No(String::new()) }
     }
 
     #[test]

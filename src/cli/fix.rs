@@ -2,7 +2,7 @@
 
 use super::{
     Arguments, Problem, events,
-    output::{print, tell},
+    output::{print, print_error},
     progress::cancelled_by_signals,
     what::What,
 };
@@ -68,7 +68,7 @@ impl Fix {
             required: &self.required,
             write: self.write,
             with_unsafe: self.with_unsafe,
-            tell,
+            progress: print_error,
         };
         let fixed = runtime.block_on(Box::pin(crate::fix::run(&request, &cancel)))?;
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {

@@ -2,7 +2,7 @@
 
 use super::{
     Arguments, Problem, events,
-    output::{print, tell},
+    output::{print, print_error},
     progress::cancelled_by_signals,
     report_file::{ReportFile, among},
     what::What,
@@ -97,7 +97,7 @@ impl Gate {
             staged: self.staged,
             trust_change: self.trust_change,
             variables: &self.variables,
-            tell,
+            progress: print_error,
         };
         gate::compare(request, &runtime, &cancel, compared)
     }

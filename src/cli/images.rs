@@ -2,7 +2,7 @@
 
 use super::{
     Arguments, Problem,
-    output::{print, tell},
+    output::{print, print_error},
     progress::{cancelled_by_signals, send, shown},
     target::with_registries,
 };
@@ -139,7 +139,7 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
         }
     }
     for (reason, images) in &missing {
-        tell(&format!("error: {} cannot be pulled\n  because: {reason}", images.join(", ")));
+        print_error(&format!("error: {} cannot be pulled\n  because: {reason}", images.join(", ")));
     }
     Ok(if missing.is_empty() { Exit::Conformant } else { Exit::Unusable })
 }

@@ -1,6 +1,6 @@
 //! `--keep`: what did not hold stays up until the user has seen enough; it changes neither outcomes nor the exit code.
 
-use super::{output::tell, session::Session};
+use super::{output::print_error, session::Session};
 use crate::{
     report::{Stay, Staying, Style, Way, staying_text},
     run::Kept,
@@ -15,7 +15,7 @@ pub(super) const MOST: usize = 4;
 
 /// Shows what stays up and how to look at it, waits until the user ends it, and takes it down.
 ///
-/// Whoever interrupts the run itself wants everything to be gone, and waits for nothing more.
+/// A user who interrupts the run wants everything to be gone, and waits for nothing more.
 pub(super) fn hold(session: &Session, style: &Style) {
     let (mut kept, let_go) = session.kept();
     if session.interrupted() {
@@ -25,17 +25,17 @@ pub(super) fn hold(session: &Session, style: &Style) {
     let (scenarios, fronts) = session.wait_for(stays(&mut kept));
     let staying =
         Staying { scenarios, let_go, most: MOST, process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()) };
-    tell(staying_text(&staying, style).trim_end());
+    print_error(staying_text(&staying, style).trim_end());
     if nothing {
         return;
     }
     #[cfg(feature = "docker")]
     if let Some(container) = crate::target::docker::container() {
-        tell(&format!("run these commands in the container: docker exec -it {container} bash"));
+        print_error(&format!("run these commands in the container: docker exec -it {container} bash"));
     }
     session.wait_for(session.cancel.cancelled());
     drop(fronts);
-    tell("removing the kept scenarios");
+    print_error("removing the kept scenarios");
     session.wait_for(down(kept));
 }
 
@@ -83,7 +83,7 @@ fn quoted(path: &str) -> String {
 async fn down(kept: Vec<Kept>) {
     for failure in join_all(kept.into_iter().map(Kept::down)).await.into_iter().filter_map(Result::err) {
         // The kernel takes what is left, at the end of the node.
-        tell(&format!("a kept scenario could not be removed: {failure}"));
+        print_error(&format!("a kept scenario could not be removed: {failure}"));
     }
 }
 

@@ -36,7 +36,7 @@ use crate::{
     verdict::Exit,
 };
 use clap::{Parser, Subcommand, error::ErrorKind};
-use output::tell;
+use output::print_error;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
 use tracing::Level;
 use tracing_subscriber::{
@@ -147,7 +147,7 @@ impl Arguments {
             Command::Completions(completions) => completions.run().map(|()| Exit::Conformant.into()),
             Command::Man => completions::manual().map(|()| Exit::Conformant.into()),
         };
-        done.unwrap_or_else(|problem| told(&problem).into())
+        done.unwrap_or_else(|problem| describe(&problem).into())
     }
 
     /// On this machine it is done in the node, elsewhere here.
@@ -170,7 +170,7 @@ impl Arguments {
             Command::Images(images) => images.run(self),
             _ => Err(Problem::usage("only verify, mutate, demo and images run in the node")),
         };
-        done.unwrap_or_else(|problem| told(&problem))
+        done.unwrap_or_else(|problem| describe(&problem))
     }
 
     fn config(&self) -> Result<Config, Problem> {
@@ -183,8 +183,8 @@ fn enter() -> Result<ExitCode, Problem> {
     node::enter(env::args_os().skip(1).collect()).map_err(|error| anyhow::Error::from(error).into())
 }
 
-fn told(problem: &Problem) -> Exit {
-    tell(&problem.told());
+fn describe(problem: &Problem) -> Exit {
+    print_error(&problem.describe());
     problem.exit
 }
 
@@ -195,7 +195,7 @@ fn logging() {
     let has_messages = filter_fn(|metadata| *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp"));
     let output = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_filter(filter.and(has_messages.not()));
     if tracing_subscriber::registry().with(output).try_init().is_err() {
-        tell("REDIS_CONFORMANCE_LOG is ignored: logging is set up already");
+        print_error("REDIS_CONFORMANCE_LOG is ignored: logging is set up already");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Arguments, Problem,
-    output::{print, tell},
+    output::{print, print_error},
     panics,
     progress::shown,
     session::Session,
@@ -142,7 +142,7 @@ impl Mutate {
             TableFormat::Text => mutation_text(&mutation, took, &Style::of(&io::stdout(), arguments.color)),
             TableFormat::Json => mutation_json(&mutation, &what.place.target, took, env!("CARGO_PKG_VERSION")),
         })?;
-        tell(&format!("evidence: {}", nearby(&folder)));
+        print_error(&format!("evidence: {}", nearby(&folder)));
         closed?;
         Ok(if panics::any() { Exit::Bug } else { mutation.exit().exit })
     }

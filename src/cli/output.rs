@@ -17,8 +17,8 @@ pub(super) fn print(text: &str) -> Result<(), Problem> {
     }
 }
 
-/// Writes a line to standard error. Where that fails there is nobody left to tell.
-pub(super) fn tell(line: &str) {
+/// Writes a line to standard error. A failure is ignored.
+pub(super) fn print_error(line: &str) {
     let mut out = io::stderr().lock();
     if writeln!(out, "{}", inert(line)).is_err() {
         tracing::debug!("standard error is closed");

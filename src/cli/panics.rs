@@ -1,6 +1,6 @@
 //! Bugs of ours: a panic is caught, written down with its backtrace, and ends with exit code 70.
 
-use super::output::tell;
+use super::output::print_error;
 use crate::steps::Failure;
 use std::{
     backtrace::Backtrace,
@@ -17,7 +17,7 @@ use std::{
 /// Where a backtrace goes: the run's evidence once there is one.
 static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
 
-/// There was a panic, whoever caught it.
+/// There was a panic, even if it was caught.
 static ANY: AtomicBool = AtomicBool::new(false);
 
 /// Whether there was a panic in any thread.
@@ -30,7 +30,7 @@ pub(super) fn keep_in(folder: PathBuf) {
     *FOLDER.lock().unwrap_or_else(PoisonError::into_inner) = Some(folder);
 }
 
-/// Runs `work`; `None` when it panicked, which has been told then.
+/// Runs `work`; `None` when it panicked, which has been reported then.
 pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
     panic::set_hook(Box::new(report));
     let result = panic::catch_unwind(AssertUnwindSafe(work)).ok();
@@ -54,10 +54,12 @@ fn report(panic: &PanicHookInfo<'_>) {
     );
     let folder = FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);
     let path = folder.join(format!("redis-conformance-panic-{}.txt", process::id()));
-    tell(&format!("bug: {words} (at {at})"));
+    print_error(&format!("bug: {words} (at {at})"));
     match fs::write(&path, &text) {
-        Ok(()) => tell(&format!("this is a bug in redis-conformance; please report it and attach {}", path.display())),
-        Err(error) => tell(&format!("this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}")),
+        Ok(()) => print_error(&format!("this is a bug in redis-conformance; please report it and attach {}", path.display())),
+        Err(error) => {
+            print_error(&format!("this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}"))
+        }
     }
 }
 

@@ -68,7 +68,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Ends the run before anything starts if manifests cannot be read: no promise can then be tested.
+    /// Ends the run before anything starts if manifests cannot be read: no guarantee can then be tested.
     fn read_manifests(&mut self, what: &What, config: &Config) -> Result<(), Problem> {
         let (selection, spare) = (what.selection(), self.folder().join("sources"));
         let subjects = self.wait_for(self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))));
@@ -124,7 +124,7 @@ impl Session {
     }
 
     /// Sends an event to the display.
-    pub(super) fn tell(&self, event: Event) {
+    pub(super) fn emit(&self, event: Event) {
         send(&self.runner.events, event);
     }
 

@@ -53,8 +53,8 @@ impl Steps {
             let gap = if text.is_empty() { "" } else { "\n" };
             let _ = writeln!(text, "{gap}{}", of_topic[0].topic);
             for Phrase { keyword, expression, explanation, place, .. } in of_topic {
-                let told = style.paint(Paint::Quiet, below(explanation, style.width));
-                let _ = writeln!(text, "  {} {expression}{told}", style.paint(Paint::Good, keyword));
+                let indented = style.paint(Paint::Quiet, below(explanation, style.width));
+                let _ = writeln!(text, "  {} {expression}{indented}", style.paint(Paint::Good, keyword));
                 if self.places {
                     let _ = writeln!(text, "{INDENT}{}", style.paint(Paint::Quiet, format!("{}:{}", place.file.display(), place.line)));
                 }

@@ -3,7 +3,7 @@
 use super::{
     Arguments, Problem, events, keep,
     limits::{self, LimitFlags},
-    output::{print, tell},
+    output::{print, print_error},
     progress::shown,
     report_file::{ReportFile, among},
     session::Session,
@@ -108,8 +108,9 @@ fn size(text: &str) -> Result<ByteSize, &'static str> {
 /// What must be known of measured outages where others took of the same machine.
 fn crowded(verdict: &Verdict) -> Option<String> {
     let beside = verdict.beside_outages();
-    let told = || format!("up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1");
-    (beside > 0).then(told)
+    let remark =
+        || format!("up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1");
+    (beside > 0).then(remark)
 }
 
 impl Verify {
@@ -197,7 +198,7 @@ impl Verify {
         run.chosen_by.extend(sizes.into_iter().filter_map(|(flag, size)| Some([flag.to_owned(), size?.as_u64().to_string()])).flatten());
         let reported = self.report(&run, arguments);
         if reported.is_ok() && !session.subjects.all.is_empty() {
-            tell(&format!("evidence: {}", nearby(session.folder())));
+            print_error(&format!("evidence: {}", nearby(session.folder())));
             if self.keep {
                 keep::hold(&session, &Style::of(&io::stderr(), arguments.color));
             }

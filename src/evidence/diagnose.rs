@@ -6,25 +6,25 @@ use serde_json::{Value, json};
 use std::{future::Future, time::Duration};
 
 /// The longest that one look may take: a sick target must not hold the report back.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Gathers into the evidence; what cannot be had is noted in the timeline and never hides the failure itself.
 pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     for kind in ["Event", "PersistentVolumeClaim", "Service", "EndpointSlice", "Node"] {
-        if let Some(objects) = look(evidence, kind, target.list(kind, None)).await {
+        if let Some(objects) = fetch(evidence, kind, target.list(kind, None)).await {
             evidence.objects(&format!("{}.json", kind.to_ascii_lowercase()), objects);
         }
     }
-    let Some(pods) = look(evidence, "Pod", target.list("Pod", None)).await else { return };
+    let Some(pods) = fetch(evidence, "Pod", target.list("Pod", None)).await else { return };
     for pod in &pods {
         for container in containers(pod) {
             let ContainerRef { namespace, pod: pod_name, container: name } = &container;
             let stem = format!("logs/{namespace}.{pod_name}.{name}");
-            if let Some(log) = look(evidence, &stem, target.logs(&container, false)).await {
+            if let Some(log) = fetch(evidence, &stem, target.logs(&container, false)).await {
                 evidence.file(&format!("{stem}.log"), log);
             }
             if restarts(pod, name) > 0
-                && let Some(log) = look(evidence, &stem, target.logs(&container, true)).await
+                && let Some(log) = fetch(evidence, &stem, target.logs(&container, true)).await
             {
                 evidence.file(&format!("{stem}.previous.log"), log);
             }
@@ -33,11 +33,11 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     evidence.objects("pod.json", pods);
 }
 
-async fn look<T>(evidence: &Evidence, what: &str, looking: impl Future<Output = Result<T, TargetError>>) -> Option<T> {
-    let problem = match tokio::time::timeout(PATIENCE, looking).await {
+async fn fetch<T>(evidence: &Evidence, what: &str, request: impl Future<Output = Result<T, TargetError>>) -> Option<T> {
+    let problem = match tokio::time::timeout(TIMEOUT, request).await {
         Ok(Ok(seen)) => return Some(seen),
         Ok(Err(error)) => format!("{:#}", anyhow::Error::from(error)),
-        Err(_) => format!("no answer within {PATIENCE:?}"),
+        Err(_) => format!("no answer within {TIMEOUT:?}"),
     };
     evidence.timeline("diagnosis", json!({"of": what, "problem": problem}));
     None

@@ -78,7 +78,7 @@ impl<T: Target + ?Sized> Recorded<T> {
     }
 
     /// Notes a look unless it saw what the one before saw.
-    fn look<V, E: Display + std::error::Error>(
+    fn record_read<V, E: Display + std::error::Error>(
         &self,
         verb: &str,
         of: Value,
@@ -173,7 +173,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         }
         let of = capability.to_string().into();
         let result = self.inner.capability(capability).await;
-        self.look("capability", of, began, &result, nothing);
+        self.record_read("capability", of, began, &result, nothing);
         result
     }
 
@@ -199,7 +199,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.get(key).await;
         // Waits look at objects many times a second; the status is what they look for.
-        self.look("get", key.to_string().into(), began, &result, |object| {
+        self.record_read("get", key.to_string().into(), began, &result, |object| {
             object.as_ref().map_or(Value::Null, |object| object["status"].clone())
         });
         result
@@ -208,7 +208,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
         let began = Instant::now();
         let result = self.inner.list(kind, namespace).await;
-        self.look("list", json!({"kind": kind, "namespace": namespace}), began, &result, |objects| {
+        self.record_read("list", json!({"kind": kind, "namespace": namespace}), began, &result, |objects| {
             objects.iter().map(|object| object["metadata"]["name"].clone()).collect()
         });
         result
@@ -266,7 +266,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.attach(container, command).await;
         // `Attached` has no Debug, and its streams are the ledger's to record.
-        let noted = result.as_ref().map(|_| ()).map_err(|error| Told(chain(error)));
+        let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
         self.note("attach", json!({"container": name(container), "command": command}), began, &noted, nothing);
         result
     }
@@ -275,14 +275,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.logs(container, previous).await.inspect(|log| self.evidence.redactor().learn_from_output(log));
         let of = json!({"container": name(container), "previous": previous});
-        self.look("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
+        self.record_read("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
         result
     }
 
     async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         let began = Instant::now();
         let result = self.inner.follow_logs(container).await;
-        let noted = result.as_ref().map(|_| ()).map_err(|error| Told(chain(error)));
+        let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
         self.note("follow_logs", name(container), began, &noted, nothing);
         Ok(Box::pin(Learning { log: result?, evidence: self.evidence.clone(), pending: Vec::new() }))
     }
@@ -290,7 +290,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
         let began = Instant::now();
         let result = self.inner.process(container).await;
-        self.look("process", name(container), began, &result, process);
+        self.record_read("process", name(container), began, &result, process);
         result
     }
 
@@ -313,7 +313,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
         let began = Instant::now();
         let result = self.inner.is_frozen(container).await;
-        self.look("is_frozen", name(container), began, &result, |frozen| (*frozen).into());
+        self.record_read("is_frozen", name(container), began, &result, |frozen| (*frozen).into());
         result
     }
 
@@ -442,10 +442,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 }
 
-/// An error that has been told already.
+/// An error that has been reported already.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Told(String);
+struct Logged(String);
 
 #[cfg(test)]
 mod tests;

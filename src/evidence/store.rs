@@ -37,7 +37,7 @@ pub struct Store {
 /// The space that is left where the path lies.
 ///
 /// # Errors
-/// It does not exist, or its file system cannot tell.
+/// It does not exist, or its file system does not say.
 pub fn free_mebibytes(path: &Path) -> io::Result<u64> {
     let status = statvfs(path)?;
     Ok(wide(status.blocks_available()).saturating_mul(wide(status.fragment_size())) >> 20)

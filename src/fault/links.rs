@@ -1,4 +1,4 @@
-//! Links cut and healed, proved by somebody who asks a question over them.
+//! Links cut and healed, with a request over them as proof.
 
 use super::{FaultError, PROOF};
 use crate::{
@@ -14,17 +14,17 @@ use std::{
 /// What became of a question that was sent over a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Canary {
-    /// Somebody answered, if only by a refusal: packets go both ways.
+    /// The peer answered, if only by a refusal: packets go both ways.
     Heard(String),
     /// Nobody said anything for as long as one waited.
     Lost(String),
 }
 
-/// Cuts links, or lets them lose packets; proof is that a question was heard before and one is lost now. A refusal is no proof: whoever refuses
+/// Cuts links, or lets them lose packets; proof is that a question was heard before and one is lost now. A refusal is no proof: a peer that refuses
 /// is reached. Gives the moment from which on none of them let everything through: on a cluster they are cut one node after the other.
 ///
 /// # Errors
-/// [`FaultError`] when nobody is heard before, or somebody still is.
+/// [`FaultError`] when the peer does not answer before, or still answers.
 pub async fn cut_off<F>(target: &dyn Target, links: &[Link], lost: Loss, ask: impl Fn() -> F) -> Result<Instant, FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,

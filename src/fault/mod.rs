@@ -1,4 +1,4 @@
-//! Breaks things on purpose through the target's verbs, with proof that each fault happened; it judges no promise.
+//! Breaks things on purpose through the target's verbs, with proof that each fault happened; it judges no guarantee.
 
 mod links;
 
@@ -24,7 +24,7 @@ pub enum FaultError {
     /// Something keeps pods where they are.
     #[error("a drain does not come to its end: {0}")]
     Kept(String),
-    /// It was told to happen, and nothing shows that it did.
+    /// It was asked to happen, and nothing shows that it did.
     #[error("the fault is not proved: {0}")]
     Unproved(#[from] TimedOut),
 }
@@ -60,7 +60,7 @@ pub async fn delete_pod(target: &dyn Target, pod: &Value, how: Deletion) -> Resu
     is_gone(target, pod).await
 }
 
-/// Waits until the pod is gone that was told to go.
+/// Waits until the pod is gone that was asked to terminate.
 pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
     let (key, uid) = (key_of(pod), &pod["metadata"]["uid"]);
     Until::within(grace_period(pod) + PROOF)
@@ -197,7 +197,7 @@ pub async fn return_node(target: &dyn Target, node: &str, limit: Duration) -> Re
     node_is(target, node, "Ready", limit, is_ready).await
 }
 
-/// Drains the node as `kubectl drain --ignore-daemonsets` does: it takes no more pods, and what controllers would make anew is evicted; while
+/// Drains the node as `kubectl drain --ignore-daemonsets` does: it takes no more pods, and what controllers would recreate is evicted; while
 /// a budget keeps a pod, it asks again, for `limit` at most. Proof is that the node is unschedulable and that the pods are gone.
 ///
 /// # Errors
@@ -270,7 +270,7 @@ async fn node_is(target: &dyn Target, node: &str, state: &str, limit: Duration, 
         .await
 }
 
-/// The key of a live object; one that tells no kind, as the items of a list may, is a pod.
+/// The key of a live object; one without a kind, as the items of a list may, is a pod.
 #[must_use]
 pub fn key_of(object: &Value) -> ObjectKey {
     let kind = match json::text(object, "/kind") {

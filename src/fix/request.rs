@@ -17,7 +17,7 @@ pub(crate) struct Request<'a> {
     pub(crate) write: bool,
     pub(crate) with_unsafe: bool,
     /// Shows progress.
-    pub(crate) tell: fn(&str),
+    pub(crate) progress: fn(&str),
 }
 
 impl Request<'_> {

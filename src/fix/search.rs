@@ -110,7 +110,7 @@ impl Search<'_> {
         let (first, last): (Vec<Trial>, Vec<Trial>) = targets.into_iter().map(|target| (target.first, target.trial)).unzip();
         let mut results = [first, last].map(Trial::together).map(|trial| (trial.verdict, trial.ending));
         if let Some(system) = &self.system {
-            (self.request.tell)("testing the guarantees");
+            (self.request.progress)("testing the guarantees");
             if results[0].1.exit != Exit::Unusable {
                 results[0].1 = Trial::run(&self.copy(original, "old")?, system).await?.ending;
             }
@@ -123,7 +123,7 @@ impl Search<'_> {
 
     /// Tests a deployment as it is, after repairing YAML that `verify` could not even read.
     async fn begin(&self, mut target: Target, progress: &mut Progress) -> Result<(), Problem> {
-        (self.request.tell)(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
+        (self.request.progress)(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
         let mut unreadable = None;
         while let Err(error) = target.load(&self.copy(&progress.tree, "old")?).await? {
             let Some(edited) = rules::repair_yaml(&error).and_then(|edits| progress.tree.edited(&self.here, &edits)) else { break };
@@ -168,7 +168,7 @@ impl Search<'_> {
         // The user's password is not the stand-in.
         let edited = progress.tree.edited(&self.here, &edits).filter(|tree| !tree.has(STAND_IN_PASSWORD));
         let Some(edited) = edited else { return Ok(false) };
-        (self.request.tell)(&format!("trying a change for {id}"));
+        (self.request.progress)(&format!("trying a change for {id}"));
         let (new, mut trials, mut migration) = (self.copy(&edited, "new")?, Vec::new(), Vec::new());
         let others = (0..progress.targets.len()).filter(|other| *other != index && progress.targets[*other].reads(&edits));
         for reader in [index].into_iter().chain(others) {
@@ -187,7 +187,7 @@ impl Search<'_> {
                 Ok(after) => target.trial.harm(after).map(|harm| format!("in {}, {harm}", target.candidate.name())),
             };
             if let Some(objection) = objection {
-                (self.request.tell)(&format!("the change for {id} is dropped: {objection}"));
+                (self.request.progress)(&format!("the change for {id} is dropped: {objection}"));
                 return Ok(false);
             }
             let steps: Vec<String> = steps?.into_iter().filter(|step| !migration.contains(step)).collect();

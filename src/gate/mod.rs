@@ -132,7 +132,7 @@ fn test(
         return Ok(());
     }
     let names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
-    (asked.tell)(&format!("testing {} before and after the change", names.join(", ")));
+    (asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
     let Some(verdicts) = runtime.block_on(cancel.run_until_cancelled(tried::all(&versions, &sets, asked))) else {
         return Err(Problem::interrupted());
     };

@@ -19,7 +19,7 @@ pub(crate) struct Request<'a> {
     pub(crate) trust_change: bool,
     pub(crate) variables: &'a [String],
     /// Shows progress.
-    pub(crate) tell: fn(&str),
+    pub(crate) progress: fn(&str),
 }
 
 impl Request<'_> {

@@ -52,7 +52,7 @@ pub(super) fn sets(
     }
     let [before, after] = &*versions;
     for name in asked.what.names_given().iter().filter(|name| !before.folder.join(name).exists() && !systems.contains(*name)) {
-        // Neither a path nor a system: what there is instead is told as by `verify`.
+        // Neither a path nor a system: the error is that of `verify`.
         after.what(asked).only(name).names(&asked.config()?)?;
     }
     let listed: Vec<String> = names.keys().cloned().collect();
@@ -77,17 +77,17 @@ pub(super) fn sets(
         let (old, new) = match (old, new) {
             (Err(_), Err(_)) if has_environments && !is_given => continue,
             // The change broke it.
-            (Ok(Some(_)), Err(problem)) => return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(after.told(&problem)) }),
+            (Ok(Some(_)), Err(problem)) => return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(after.describe(&problem)) }),
             (_, Err(problem)) => {
                 let is_open = is_given || concerns_redis(&name, &sources, &files, after);
                 if is_open { &mut changes.undecided } else { &mut changes.remarks }
-                    .push(format!("{label} cannot be read: {}", after.told(&problem)));
+                    .push(format!("{label} cannot be read: {}", after.describe(&problem)));
                 read.extend(sources.into_iter().filter(|_| is_open));
                 continue;
             }
             (Err(problem), Ok(new)) => {
                 if new.is_some() || is_given || concerns_redis(&name, &sources, &files, before) {
-                    changes.undecided.push(format!("{label} could not be read as it was before: {}", before.told(&problem)));
+                    changes.undecided.push(format!("{label} could not be read as it was before: {}", before.describe(&problem)));
                 }
                 (None, new)
             }

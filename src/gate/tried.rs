@@ -140,7 +140,7 @@ async fn run(version: &Version, names: &[String], options: &[String], evidence: 
     if let Some(confinement) = &version.confinement {
         command.env_clear().envs(confinement.environment());
     }
-    // Whoever ends this process ends the run.
+    // The run ends with this process.
     let output = command
         .current_dir(&version.folder)
         .stdin(Stdio::null())
@@ -157,11 +157,12 @@ async fn run(version: &Version, names: &[String], options: &[String], evidence: 
         verdict
     };
     serde_json::from_slice(&output.stdout).map(Report::into_verdict).map(without_untested).map_err(|error| {
-        let told = String::from_utf8_lossy(&output.stderr);
-        let told = told.lines().skip_while(|line| !line.starts_with("error: ")).collect::<Vec<_>>().join("\n");
-        let told = if told.is_empty() { format!("it gave no report: {error}") } else { told.trim_start_matches("error: ").to_owned() };
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = stderr.lines().skip_while(|line| !line.starts_with("error: ")).collect::<Vec<_>>().join("\n");
+        let stderr =
+            if stderr.is_empty() { format!("it gave no report: {error}") } else { stderr.trim_start_matches("error: ").to_owned() };
         Problem::from(anyhow::anyhow!(
-            "the manifests could not be tested as they were {} the change\n{told}",
+            "the manifests could not be tested as they were {} the change\n{stderr}",
             ["before", "after"][version.side]
         ))
     })

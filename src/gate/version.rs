@@ -31,7 +31,7 @@ const AT_ONCE: usize = 8;
 pub(super) struct Version {
     /// Where they begin.
     pub(super) top: PathBuf,
-    /// From where paths are told: what the user's current folder is there, or the beginning.
+    /// The base of reported paths: what the user's current folder is there, or the beginning.
     pub(super) folder: PathBuf,
     /// The same folder in the other version.
     other: PathBuf,
@@ -126,7 +126,7 @@ impl Version {
     }
 
     /// An error as a reader knows the files.
-    pub(super) fn told(&self, problem: &Problem) -> String {
+    pub(super) fn describe(&self, problem: &Problem) -> String {
         let text = format!("{:#}", problem.error);
         [&self.folder, &self.top].iter().fold(text, |text, folder| text.replace(&format!("{}/", folder.display()), ""))
     }

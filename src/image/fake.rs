@@ -121,7 +121,7 @@ fn answer(mut stream: TcpStream, state: &Mutex<State>) {
     for (name, value) in &headers {
         head += &format!("{name}: {value}\r\n");
     }
-    // Whoever asked may be gone.
+    // The client may be gone.
     let _ = stream.write_all(format!("{head}\r\n").as_bytes());
     let _ = stream.write_all(if method == "HEAD" { &[] } else { &body });
     if headers.iter().any(|(name, _)| *name == "Silence") {

@@ -63,7 +63,7 @@ impl Registries {
             let scheme = if is_loopback(host) { "http" } else { "https" };
             return Ok(Endpoint { origin: format!("{scheme}://{host}"), repository: repository.clone(), host: registry.clone() });
         };
-        // The address is not shown: somebody may have put a password into it.
+        // The address is not shown: it may contain a password.
         let refused = || ImageError::Mirror { registry: registry.clone() };
         let (scheme, rest) = mirror.split_once("://").ok_or_else(refused)?;
         let (host, folder) = rest.split_once('/').unwrap_or((rest, ""));

@@ -163,7 +163,7 @@ impl Store {
         })
     }
 
-    /// Removes what killed processes left, unless somebody pulls now.
+    /// Removes what killed processes left, unless a pull is running.
     ///
     /// # Errors
     /// The cache cannot be read.

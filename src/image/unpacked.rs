@@ -95,7 +95,7 @@ impl Unpacked {
         lock::shared(&self.0.join("used"))
     }
 
-    /// Whether somebody holds it.
+    /// Whether a process holds it.
     pub(super) fn is_in_use(&self) -> io::Result<bool> {
         Ok(lock::try_exclusive(&self.0.join("used"))?.is_none())
     }

@@ -98,8 +98,8 @@ mod tests {
         let after = set(
             "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: c, namespace: ns}\nspec: {accessModes: [ReadWriteOnce], storageClassName: fast}\n",
         );
-        let told: Vec<String> = before.differences(&after).iter().map(ToString::to_string).collect();
-        assert_eq!(told, ["ConfigMap ns/m is left out", "/spec/storageClassName of PersistentVolumeClaim ns/c from nothing to \"fast\""]);
+        let listed: Vec<String> = before.differences(&after).iter().map(ToString::to_string).collect();
+        assert_eq!(listed, ["ConfigMap ns/m is left out", "/spec/storageClassName of PersistentVolumeClaim ns/c from nothing to \"fast\""]);
         assert!(before.differences(&before).is_empty());
     }
 }

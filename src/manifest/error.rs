@@ -126,7 +126,7 @@ pub enum ManifestError {
 }
 
 impl ManifestError {
-    /// Whether kustomize or kubectl refuses what is written, which breaks the promises of the set. Otherwise nothing is known of them: the
+    /// Whether kustomize or kubectl refuses what is written, which breaks the guarantees of the set. Otherwise nothing is known of them: the
     /// input cannot be read, or this machine lacks a program.
     #[must_use]
     pub fn is_a_finding(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Short ways to fields of API objects, for whoever holds one as JSON; it changes nothing.
+//! Short ways to fields of API objects, held as JSON; it changes nothing.
 
 use super::pointer::get;
 use base64::{Engine as _, engine::general_purpose::STANDARD};

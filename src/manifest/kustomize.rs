@@ -30,7 +30,7 @@ pub(super) async fn render(folder: &Path, charts: &BTreeMap<PathBuf, ManifestSet
         let inner = wrapper.copy(&target, charts).map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
         let refused = |words: String| ManifestError::Kustomize {
             path: files::kustomization_in(folder).unwrap_or_else(|| folder.to_owned()),
-            words: Quoted::by_kustomize(folder).told(&words.replace(&*wrapper.folder.to_string_lossy(), "")),
+            words: Quoted::by_kustomize(folder).redacted(&words.replace(&*wrapper.folder.to_string_lossy(), "")),
         };
         return Ok((program.run(&inner).await?.map_err(refused)?, Path::new("/").join(inner.file_name().unwrap_or_default())));
     }
@@ -39,13 +39,13 @@ pub(super) async fn render(folder: &Path, charts: &BTreeMap<PathBuf, ManifestSet
         // Once more without the wrapper: the words are then those that the user would get.
         Err(words_of_wrapper) => match program.run(folder).await? {
             Ok(mut output) => {
-                let words = Quoted::by_kustomize(folder).told(&words_of_wrapper);
+                let words = Quoted::by_kustomize(folder).redacted(&words_of_wrapper);
                 output.warnings.push(format!("kustomize does not tell where objects come from: {words}"));
                 Ok((output, wrapper.folder.clone()))
             }
             Err(words) => {
                 let path = files::kustomization_in(folder).unwrap_or_else(|| folder.to_owned());
-                Err(ManifestError::Kustomize { path, words: Quoted::by_kustomize(folder).told(&words) })
+                Err(ManifestError::Kustomize { path, words: Quoted::by_kustomize(folder).redacted(&words) })
             }
         },
     }

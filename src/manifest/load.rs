@@ -41,7 +41,7 @@ impl ManifestSet {
     /// It needs a Tokio runtime.
     ///
     /// # Errors
-    /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`] tells the set's mistakes from the caller's.
+    /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`] distinguishes the set's mistakes from the caller's.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
         Self::load_without_roles(path).await.map(|(set, _)| set)
     }

@@ -8,7 +8,7 @@ use super::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What an API server writes into an object; `kubectl get -o yaml` exports it, and whoever applies the object does not decide it.
+/// What an API server writes into an object; `kubectl get -o yaml` exports it, and an apply does not set it.
 const OF_THE_SERVER: &[&str] = &[
     "/status",
     "/metadata/creationTimestamp",
@@ -21,7 +21,7 @@ const OF_THE_SERVER: &[&str] = &[
 ];
 
 /// The object as its sender decides it. An API server reads over line breaks in a Secret's base64, which a block scalar brings along, and keeps
-/// none of them: taken out here, so that whoever decodes a Secret, or has to know its text again, meets only the one form.
+/// none of them: taken out here, so that code that decodes or redacts a Secret meets only the one form.
 fn as_sent(mut json: Value) -> Value {
     for pointer in OF_THE_SERVER {
         pointer::remove(&mut json, pointer);

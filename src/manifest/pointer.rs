@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pointer_is_told_in_the_words_of_kubernetes() {
+    fn a_pointer_is_reported_in_the_words_of_kubernetes() {
         let value = json!({"spec": {"containers": [{"image": ""}]}});
         assert_eq!(dotted(&value, "/spec/containers/0/image"), "spec.containers[0].image");
     }

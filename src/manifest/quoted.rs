@@ -92,20 +92,20 @@ impl Quoted {
     }
 
     /// The words as they may be shown; where they speak of an object that is defined twice, with both places.
-    pub(super) fn told(&self, words: &str) -> String {
+    pub(super) fn redacted(&self, words: &str) -> String {
         let cut = words.char_indices().map(|(at, _)| at).find(|at| *at >= MOST).unwrap_or(words.len());
-        let mut told = self.redactor.quoted(&self.named(&words[..cut]));
+        let mut redacted = self.redactor.quoted(&self.named(&words[..cut]));
         let mut places: BTreeMap<(&str, &str), Vec<&Place>> = BTreeMap::new();
         self.defined.iter().for_each(|(kind, name, place)| places.entry((kind, name)).or_default().push(place));
         for ((kind, name), places) in places {
             if let [place, again, ..] = places[..]
                 && !name.is_empty()
-                && [kind, name].iter().all(|word| told.contains(word))
+                && [kind, name].iter().all(|word| redacted.contains(word))
             {
-                told.push_str(&format!("; {kind} {name} is defined at {place} and at {again}: remove one of them"));
+                redacted.push_str(&format!("; {kind} {name} is defined at {place} and at {again}: remove one of them"));
             }
         }
-        told
+        redacted
     }
 
     /// Whole objects by their kind and name.
@@ -136,9 +136,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_among_helm_s_values_are_not_told() {
+    fn passwords_among_helm_s_values_are_not_reported() {
         let values = serde_json::json!({"auth": {"redisPassword": "hunter2-and-more", "user": "app", "existingSecret": "shop-auth"}});
-        let told = Quoted::by_documents([&values].into_iter()).told("execution error: hunter2-and-more is too short for app of shop-auth");
-        assert!(!told.contains("hunter2") && told.contains("too short for app of shop-auth"), "{told}");
+        let redacted =
+            Quoted::by_documents([&values].into_iter()).redacted("execution error: hunter2-and-more is too short for app of shop-auth");
+        assert!(!redacted.contains("hunter2") && redacted.contains("too short for app of shop-auth"), "{redacted}");
     }
 }

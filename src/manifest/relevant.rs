@@ -220,7 +220,7 @@ impl<'s> Needed<'s> {
                 "RoleBinding" | "ClusterRoleBinding" => object
                     .items_at("/subjects")
                     .any(|(_, subject)| accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))),
-                // What was meant must be there to be told.
+                // What was meant must be there to be reported.
                 kind @ ("Secret" | "ConfigMap" | "PersistentVolumeClaim") => {
                     (idle.contains_key(&index) && namespaces.contains(object.namespace()))
                         || missing(kind, object.namespace()).any(|missing| is_nearly(missing, object.name()))
@@ -316,8 +316,9 @@ spec:
             "NetworkPolicy shop/all",
         ];
         assert_eq!(kept, expected);
-        let told = "4 objects have nothing to do with Redis and were left alone: 1 KongPlugin, 1 NetworkPolicy, 1 Service, 1 StorageClass";
-        assert_eq!(relevant.left_alone.as_deref(), Some(told));
+        let message =
+            "4 objects have nothing to do with Redis and were left alone: 1 KongPlugin, 1 NetworkPolicy, 1 Service, 1 StorageClass";
+        assert_eq!(relevant.left_alone.as_deref(), Some(message));
     }
 
     #[test]
@@ -336,7 +337,7 @@ spec:
     }
 
     #[test]
-    fn what_was_meant_stays_to_be_told() {
+    fn what_was_meant_stays_to_be_reported() {
         let text = SET.replace("name: data, namespace: shop", "name: idle, namespace: shop")
             + "---\n{ apiVersion: v1, kind: Secret, metadata: { name: made-elsewere, namespace: shop } }\n";
         let set = ManifestSet::parse(&text, "a.yaml").expect("manifests");

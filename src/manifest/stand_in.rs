@@ -74,11 +74,11 @@ struct Draft<'a> {
 impl<'a> Draft<'a> {
     fn new(set: ManifestSet, surroundings: &'a Surroundings<'a>) -> Self {
         let mut draft = Self { set, index: BTreeMap::new(), surroundings, remarks: Vec::new() };
-        draft.index_anew();
+        draft.reindex();
         draft
     }
 
-    fn index_anew(&mut self) {
+    fn reindex(&mut self) {
         self.index = self.set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
     }
 

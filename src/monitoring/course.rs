@@ -272,7 +272,7 @@ impl State {
     fn master(&self, replicas: usize, add: &mut impl FnMut(&str, &[(&str, &str)], Value)) {
         add("redis_instance_info", &[("role", "master")], Is(1.0));
         add("redis_master_repl_offset", &[], Is(OFFSET));
-        // Whoever does not answer Prometheus may well follow its master.
+        // A Redis that does not answer Prometheus may well follow its master.
         let linked = replicas - usize::from(self.trouble == Some(Trouble::Unlinked)).min(replicas);
         add("redis_connected_slaves", &[], Is(f64::from(u32::try_from(linked).unwrap_or(u32::MAX))));
         for replica in 0..linked {

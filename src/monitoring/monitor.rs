@@ -157,7 +157,7 @@ spec: { selector: { matchLabels: { app: redis } }, endpoints: [{ port: metrics }
     #[case("matchLabels: { app: redis }", "matchLabels: { app: valkey }", "no ServiceMonitor selects")]
     #[case("name: redis, namespace: a }", "name: redis, namespace: b }", "no ServiceMonitor selects")]
     #[case("kind: ServiceMonitor", "kind: PodMonitor", "no ServiceMonitor selects")]
-    fn a_monitor_that_leads_elsewhere_is_told(#[case] from: &str, #[case] to: &str, #[case] expected: &str) {
+    fn a_monitor_that_leads_elsewhere_is_reported(#[case] from: &str, #[case] to: &str, #[case] expected: &str) {
         let words = way(&SET.replace(from, to)).expect_err("it leads elsewhere");
         assert!(words.contains(expected), "{words}");
     }

@@ -55,7 +55,7 @@ impl Promtool {
     /// Whether Prometheus would load these queries, each under a title of its own; the inner error is promtool's words.
     ///
     /// # Errors
-    /// [`PromtoolError`] where it could not tell.
+    /// [`PromtoolError`] where it gave no result.
     pub async fn check<'q>(&self, queries: impl IntoIterator<Item = (&'q str, &'q str)>) -> Result<Result<(), String>, PromtoolError> {
         // A group a query, since errors name the group.
         let groups = queries.into_iter().enumerate().map(
@@ -67,7 +67,7 @@ impl Promtool {
     /// Lets Prometheus evaluate the rules while the course goes on.
     ///
     /// # Errors
-    /// [`PromtoolError`] where it could not tell.
+    /// [`PromtoolError`] where it gave no result.
     pub async fn test(&self, rules: &[Rule], course: &Course, expected: Expected) -> Result<Result<(), Otherwise>, PromtoolError> {
         let (Expected::Silence(end) | Expected::Alarm(end)) = expected;
         let (end, step) = (format!("{}s", end.as_secs()), format!("{}s", Course::STEP.as_secs()));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_prometheus_would_not_load_is_told_in_its_words() {
+    async fn what_prometheus_would_not_load_is_reported_in_its_words() {
         let refused = tested("{{ $labels.pod", Expected::Silence(Course::CHANGE)).await;
         assert!(matches!(&refused, Err(Otherwise::Refused(words)) if words.contains("template")), "{refused:?}");
         let promtool = Promtool::find().expect("promtool");

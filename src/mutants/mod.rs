@@ -1,6 +1,6 @@
 //! The register of mutants: one change to a manifest set under which a named guarantee must fail, and what must kill it.
 //!
-//! A mutant changes one field, key or line. Unless its promise is about starting, the changed set still becomes ready and acknowledges writes.
+//! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set still becomes ready and acknowledges writes.
 
 mod agentsmith;
 mod aikernel;

@@ -11,7 +11,7 @@ pub(super) enum Confidence {
     Strong,
 }
 
-/// Last words of names that describe a password and do not hold one: `PASSWORD_FILE`.
+/// Endings of names that describe a password and do not hold one: `PASSWORD_FILE`.
 const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir domain enabled encoder encryption endpoint env expiry field file \
     files header host id issuer length method mode name names namespace path policy port prefix provider ref required seconds server service \
     sh timeout ttl type uri url user username var version";

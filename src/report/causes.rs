@@ -1,4 +1,4 @@
-//! What did not hold, by its cause: each is told once, however many guarantees it breaks. It renders nothing.
+//! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It renders nothing.
 
 use super::style::harmless;
 use crate::verdict::{Cause, Guarantee, Outcome, ScenarioResult, Standing};
@@ -69,13 +69,13 @@ impl Reason<'_, '_> {
 
     /// The first line and the others, if a scenario was skipped with lines for the config file.
     pub(super) fn snippet(&self) -> Option<(&str, &str)> {
-        let (first, rest) = told(self.scenario).trim_end().split_once('\n').filter(|_| self.standing == Standing::Undecided)?;
+        let (first, rest) = reason_of(self.scenario).trim_end().split_once('\n').filter(|_| self.standing == Standing::Undecided)?;
         Some((first, rest.trim_start_matches('\n')))
     }
 
     /// Why, without what has a row of its own.
     pub(super) fn text(&self) -> String {
-        harmless(told(self.scenario))
+        harmless(reason_of(self.scenario))
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
 }
 
 /// Why a scenario did not hold, as short as it is known.
-pub(super) fn told(scenario: &ScenarioResult) -> &str {
+pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
     match &scenario.cause {
         Some(Cause { text, .. }) => text,
         None => step_and_message(&scenario.outcome).1,

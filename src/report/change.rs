@@ -45,12 +45,12 @@ pub struct Compared {
 /// `keeps all writes → LOSES writes`, or what it is beside its base.
 pub(super) fn turned(change: &Change) -> String {
     let is_failover = Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
-    let told = |found: Option<Found>| match found {
+    let label = |found: Option<Found>| match found {
         Some(Found::Fate(Fate::Waits)) if is_failover => "waits for its master, then keeps all writes".into(),
         Some(found) => found.to_string(),
         None => String::new(),
     };
-    let (before, after) = (told(change.before), if change.is_blocked() { "BLOCKED".into() } else { told(change.after) });
+    let (before, after) = (label(change.before), if change.is_blocked() { "BLOCKED".into() } else { label(change.after) });
     match change.turn {
         Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
         Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
@@ -81,7 +81,7 @@ struct Row {
     findings: Vec<usize>,
 }
 
-/// The rows of a Redis or a document; `is_all` if nothing else is to be told of it.
+/// The rows of a Redis or a document; `is_all` if it has no other rows.
 fn rows(all: &Changes, changes: &[&Change], is_all: bool) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut last: &[String] = &[];

@@ -2,7 +2,7 @@
 
 use super::{
     Event, Screen, Style,
-    causes::told as because,
+    causes::reason_of as because,
     html::seen,
     style::{Paint, first_large, harmless, seconds},
     survival::{details, so_far},
@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Words that a viewer may not know, told where they first occur.
+/// Words that a viewer may not know, explained where they first occur.
 const WORDS: [(&str, &str); 11] = [
     ("redis", "Redis is the program that stores the data."),
     ("manifests", "Manifests are the files that describe how the system runs."),
@@ -36,8 +36,8 @@ const BAR: Duration = Duration::from_millis(250);
 /// What is known of the scene that goes on.
 pub struct Narrator {
     style: Style,
-    /// Of the words that may need one, those that were told.
-    told: Vec<&'static str>,
+    /// Of the words that may need one, those that were explained.
+    shown: Vec<&'static str>,
     /// Whether the step breaks something.
     breaks: bool,
     step: Option<(String, Instant)>,
@@ -57,18 +57,18 @@ struct Clients {
 }
 
 impl Narrator {
-    /// Nothing was told yet.
+    /// Nothing was shown yet.
     #[must_use]
     pub fn new(style: Style) -> Self {
-        Self { style, told: Vec::new(), breaks: false, step: None, clients: Clients::default() }
+        Self { style, shown: Vec::new(), breaks: false, step: None, clients: Clients::default() }
     }
 
     /// The text with what its words mean, where they are new.
     fn with_words(&mut self, before: &str, text: &str, line: String) -> Vec<String> {
         let (mut lines, text) = (vec![line], text.to_lowercase());
         for (word, meaning) in WORDS {
-            if text.contains(word) && !self.told.contains(&word) {
-                self.told.push(word);
+            if text.contains(word) && !self.shown.contains(&word) {
+                self.shown.push(word);
                 lines.push(format!("{before}{}", self.style.paint(Paint::Quiet, meaning)));
             }
         }
@@ -78,7 +78,7 @@ impl Narrator {
     /// The step that went on has ended.
     fn done(&mut self, standing: Standing, now: Instant) -> Vec<String> {
         let Some((text, since)) = self.step.take() else { return Vec::new() };
-        // What was broken was told when it began.
+        // What was broken was shown when it began.
         if self.breaks && standing == Standing::Holds {
             return Vec::new();
         }
@@ -137,19 +137,19 @@ impl Screen for Narrator {
                 let title = format!("{number} · {} · {}", harmless(&document), harmless(&guarantee));
                 let promise = harmless(&promise);
                 let line = format!("{} {}", self.style.paint(Paint::Quiet, "The guarantee:"), self.style.paint(Paint::Strong, &promise));
-                let told = self.with_words("  ", &promise, line);
-                [vec![String::new(), self.style.paint(Paint::Quiet, title)], told, vec![String::new()]].concat()
+                let shown = self.with_words("  ", &promise, line);
+                [vec![String::new(), self.style.paint(Paint::Quiet, title)], shown, vec![String::new()]].concat()
             }
             Event::StepStarted { text, .. } => {
                 let before = self.done(Standing::Holds, now);
                 [before, self.begun(&text, now)].concat()
             }
             Event::ClientsWrote { acknowledged, failed, ended, .. } => {
-                let told = self.clients.take((acknowledged, failed), now);
+                let shown = self.clients.take((acknowledged, failed), now);
                 if ended {
                     self.clients = Clients::default();
                 }
-                told.into_iter().map(|line| format!("      {}", self.style.paint(Paint::Odd, line))).collect()
+                shown.into_iter().map(|line| format!("      {}", self.style.paint(Paint::Odd, line))).collect()
             }
             Event::ScenarioFinished { result, .. } => {
                 self.clients = Clients::default();
@@ -181,7 +181,7 @@ impl Screen for Narrator {
 }
 
 impl Clients {
-    /// Takes in how many writes were acknowledged and how many failed, and tells what changed for those who write.
+    /// Takes in how many writes were acknowledged and how many failed, and returns what changed for those who write.
     fn take(&mut self, (acknowledged, failed): (u64, u64), now: Instant) -> Option<&'static str> {
         let (came, missed) = (acknowledged.saturating_sub(self.known.0), failed.saturating_sub(self.known.1));
         self.known = (acknowledged, failed);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scene_tells_what_is_broken_at_once_and_the_rest_when_it_is_done() {
+    fn a_scene_shows_what_is_broken_at_once_and_the_rest_when_it_is_done() {
         let (mut narrator, now) = scene();
         let later = |seconds| now + Duration::from_secs(seconds);
         assert_eq!(step(&mut narrator, "Given it runs", now), Vec::<String>::new());

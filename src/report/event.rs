@@ -1,4 +1,4 @@
-//! What a run tells while it runs: plain data from the executor to whatever shows it.
+//! The progress of a run: plain data from the executor to whatever shows it.
 
 use crate::{image, verdict::ScenarioResult, wait::Waiting};
 

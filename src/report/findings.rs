@@ -70,7 +70,7 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     let required: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(&findings)).collect();
     let mut all = of_rules(&findings, |index| findings[index].finding.severity == Severity::Error || required.contains(&index));
     let mut guarantees = run.verdict.guarantees();
-    guarantees.retain(|guarantee| !super::survival::tells(guarantee));
+    guarantees.retain(|guarantee| !super::survival::has_event_table(guarantee));
     for reason in reasons(&guarantees).iter().filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken)) {
         let blocks = if reason.blocked.is_empty() { String::new() } else { format!("; it blocks {}", ids(&reason.blocked)) };
         let text = format!("{}{blocks}", reason.headline());
@@ -202,7 +202,7 @@ mod tests {
         survival::{Event, Fate, Survival},
     };
 
-    /// A Redis that loses writes at two events for one reason, and a promise that does not hold.
+    /// A Redis that loses writes at two events for one reason, and a guarantee that does not hold.
     fn run() -> Run {
         let lost = |event| ScenarioResult {
             survival: Some(Box::new(Survival::sample(event, Fate::Loses, Some("the data directory is an emptyDir")))),

@@ -1,6 +1,6 @@
 //! The report for programs: JSON with a schema number that moves when a field changes its meaning or goes.
 
-use super::{Run, Style, causes::told};
+use super::{Run, Style, causes::reason_of};
 use crate::verdict::Ending;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     report["counts"]["blocked"] = verdict.blocked().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
         if let Some(scenario) = guarantee.blocked_by() {
-            report["guarantees"][index]["blocked_by"] = told(scenario).into();
+            report["guarantees"][index]["blocked_by"] = reason_of(scenario).into();
         }
     }
     format!("{report:#}\n")

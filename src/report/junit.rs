@@ -159,8 +159,11 @@ mod tests {
         let mut run = Run { verdict, ..Run::sample() };
         assert!(!render(&run, &Style::PLAIN).contains("<failure"));
         run.required = vec![Event::PodDeleted];
-        let told = render(&run, &Style::PLAIN);
-        assert!(told.contains(r#"failures="1""#) && told.contains(r#"<failure type="lost" message="--require pod-deleted: "#), "{told}");
+        let rendered = render(&run, &Style::PLAIN);
+        assert!(
+            rendered.contains(r#"failures="1""#) && rendered.contains(r#"<failure type="lost" message="--require pod-deleted: "#),
+            "{rendered}"
+        );
     }
 
     #[test]

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_kept_is_told() {
+    fn nothing_kept_is_reported() {
         let staying = Staying { scenarios: Vec::new(), let_go: 0, most: 2, process: None };
         assert!(staying_text(&staying, &Style::PLAIN).contains("nothing is left running"));
     }

@@ -67,7 +67,7 @@ pub struct Run {
     /// Events that every Redis must survive.
     #[serde(default)]
     pub required: Vec<Happening>,
-    /// Arguments that decided what was tried, beside the systems: `--manifests DIR`; whoever tries again needs them.
+    /// Arguments that decided what was tried, beside the systems: `--manifests DIR`; a repetition needs them.
     #[serde(default)]
     pub chosen_by: Vec<String>,
     /// Arguments that left out a part of what the systems promise: `--guarantee HA-4`.

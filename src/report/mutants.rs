@@ -22,7 +22,7 @@ pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> Stri
             system = &mutant.system;
             let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, system));
         }
-        let (sign, paint, told) = match &mutant.fate {
+        let (sign, paint, detail) = match &mutant.fate {
             Fate::Killed { step, message, .. } => ("✓", Paint::Good, format!("killed by “{step}”: {}", first_line(message))),
             Fate::Survived { reason } => ("✗", Paint::Bad, format!("survived: {reason}")),
             Fate::Stillborn { reason } => ("✗", Paint::Bad, format!("stillborn: {reason}")),
@@ -30,10 +30,10 @@ pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> Stri
             Fate::Broken { message } => ("!", Paint::Bad, format!("broken: {message}")),
         };
         let before = 4 + id_width + 2 + mutant_width + 2;
-        let told = harmless(&told);
-        let told = match (&mutant.fate, style.width) {
-            (Fate::Killed { .. }, Some(width)) => Style::cut(&told, width.saturating_sub(before).max(24)),
-            _ => told.replace('\n', &format!("\n{:before$}", "")),
+        let detail = harmless(&detail);
+        let detail = match (&mutant.fate, style.width) {
+            (Fate::Killed { .. }, Some(width)) => Style::cut(&detail, width.saturating_sub(before).max(24)),
+            _ => detail.replace('\n', &format!("\n{:before$}", "")),
         };
         let _ = writeln!(
             out,
@@ -41,7 +41,7 @@ pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> Stri
             style.paint(paint, sign),
             style.paint(Paint::Strong, format!("{:id_width$}", mutant.guarantee)),
             mutant.mutant,
-            style.paint(if paint == Paint::Good { Paint::Quiet } else { paint }, told),
+            style.paint(if paint == Paint::Good { Paint::Quiet } else { paint }, detail),
         );
         if !matches!(mutant.fate, Fate::Killed { .. }) {
             let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change))));

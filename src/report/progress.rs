@@ -2,7 +2,7 @@
 
 use super::{
     Event, Purpose, Style,
-    causes::{Key, told as because, word},
+    causes::{Key, reason_of as because, word},
     pulls::Pulls,
     style::{Paint, harmless, plural, seconds},
     survival::so_far,
@@ -21,7 +21,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Most running scenarios shown at once.
 const SHOWN: usize = 8;
-/// How often the picture is drawn anew.
+/// How often the picture is redrawn.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Shows a run while it goes on.
@@ -44,10 +44,10 @@ pub struct Progress {
     running: BTreeMap<usize, Running>,
     pulls: Pulls,
     done: usize,
-    /// How scenarios ended; what became of writes is told in a table.
+    /// How scenarios ended; what became of writes is reported in a table.
     finished: BTreeMap<Standing, usize>,
-    /// Each cause with the guarantee of which it was told.
-    told: BTreeMap<Key, String>,
+    /// Each cause with the guarantee of which it was reported.
+    shown: BTreeMap<Key, String>,
 }
 
 #[derive(Debug)]
@@ -71,9 +71,9 @@ impl Progress {
     /// Nothing has happened yet.
     #[must_use]
     pub fn new(style: Style, now: Instant) -> Self {
-        let (running, finished, told) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let (running, finished, shown) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let pulls = Pulls::default();
-        Self { style, started: now, purpose: Purpose::Verify, selected: Vec::new(), running, pulls, done: 0, finished, told }
+        Self { style, started: now, purpose: Purpose::Verify, selected: Vec::new(), running, pulls, done: 0, finished, shown }
     }
 
     fn doing(&self, index: usize, running: &Running, now: Instant) -> String {
@@ -91,7 +91,7 @@ impl Progress {
             _ => sign(standing),
         };
         let reason = because(result).lines().next().unwrap_or_default();
-        let told = match (&result.outcome, as_first) {
+        let shown = match (&result.outcome, as_first) {
             (Outcome::Passed, _) => String::new(),
             (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
             (_, None) if result.is_blocked() => format!(": blocked ({reason})"),
@@ -106,7 +106,7 @@ impl Progress {
         if let Some(survival) = &result.survival {
             return format!("{number} {}", so_far(survival, standing, &self.style));
         }
-        let line = format!("{}  {} {}{told}", result.guarantee, harmless(&result.scenario), seconds(result.took));
+        let line = format!("{}  {} {}{shown}", result.guarantee, harmless(&result.scenario), seconds(result.took));
         format!("{number} {} {}", self.style.paint(paint, sign), harmless(&line))
     }
 }
@@ -139,13 +139,13 @@ impl Screen for Progress {
                 if result.survival.is_none() {
                     *self.finished.entry(standing).or_default() += 1;
                 }
-                // On a terminal the final report tells what held; what did not must not wait for it.
+                // On a terminal the final report shows what held; what did not must not wait for it.
                 let expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
-                let first = Key::of(&result).map(|key| self.told.entry(key).or_insert_with(|| result.guarantee.clone()).clone());
+                let first = Key::of(&result).map(|key| self.shown.entry(key).or_insert_with(|| result.guarantee.clone()).clone());
                 let first = first.filter(|first| *first != result.guarantee);
-                // What each Redis keeps is told in its table.
-                let is_told = expected || first.is_some() || result.survival.is_some();
-                if !self.style.live || !is_told {
+                // What each Redis keeps is reported in its table.
+                let is_reported = expected || first.is_some() || result.survival.is_some();
+                if !self.style.live || !is_reported {
                     lines.push(self.finished_line(&result, first.as_deref()));
                 }
             }
@@ -156,8 +156,8 @@ impl Screen for Progress {
             Event::Interrupted { doing } => {
                 let running = self.running.iter().map(|(index, running)| self.doing(*index, running, now));
                 let doing: Vec<String> = running.chain(doing).map(|doing| format!("  {}", harmless(&doing))).collect();
-                let told = if doing.is_empty() { "interrupted" } else { "interrupted; taking everything down. It was doing:" };
-                lines.push(self.style.paint(Paint::Odd, told));
+                let shown = if doing.is_empty() { "interrupted" } else { "interrupted; taking everything down. It was doing:" };
+                lines.push(self.style.paint(Paint::Odd, shown));
                 lines.extend(doing);
             }
             Event::ClientsWrote { .. } | Event::SceneOpened { .. } | Event::Remark(_) | Event::RunFinished => {}

@@ -60,7 +60,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_image_is_told_once_and_shown_with_its_speed_until_it_is_there() {
+    fn an_image_is_reported_once_and_shown_with_its_speed_until_it_is_there() {
         let (mut pulls, began) = (Pulls::default(), Instant::now());
         let at = |stage, done| Some(Progress { stage, done, total: 15_200_000 });
         assert_eq!(pulls.take("redis:7", at(Stage::Download, 200_000), began).as_deref(), Some("pulling redis:7, 15.2 MB"));

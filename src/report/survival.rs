@@ -20,7 +20,7 @@ const WIDTH: usize = 80;
 const EVENT: usize = 28;
 
 /// Whether the table and the findings say everything about a guarantee. A broken test needs its evidence too.
-pub(super) fn tells(guarantee: &Guarantee<'_>) -> bool {
+pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
     guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some()) && guarantee.standing != Standing::Broken
 }
 
@@ -183,7 +183,7 @@ fn summary(redis: &Survivals<'_>, findings: &[Reported], style: &Style) -> Strin
             None => groups.push((words.to_owned(), paint, vec![event.words()])),
         }
     }
-    let told = |(words, paint, events): &(String, Paint, Vec<String>)| {
+    let describe = |(words, paint, events): &(String, Paint, Vec<String>)| {
         let is_counted = events.len() > 1 && (*paint == Paint::Good || groups.len() == 1);
         let events = if is_counted { plural(events.len(), "event") } else { in_its_words(redis, &events.join(", ")) };
         let words = if words == "kept" {
@@ -196,7 +196,7 @@ fn summary(redis: &Survivals<'_>, findings: &[Reported], style: &Style) -> Strin
         style.paint(*paint, format!("{words} at {events}"))
     };
     let numbers: BTreeSet<usize> = redis.results.values().flat_map(|result| result.explained_by(findings)).collect();
-    let line = format!("{} {}", groups.iter().map(told).collect::<Vec<_>>().join("; "), references(&Vec::from_iter(numbers)));
+    let line = format!("{} {}", groups.iter().map(describe).collect::<Vec<_>>().join("; "), references(&Vec::from_iter(numbers)));
     format!("{} {}", harmless(&name(redis)), line.trim_end())
 }
 

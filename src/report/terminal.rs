@@ -35,7 +35,7 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
         return out;
     }
     let mut guarantees = run.verdict.guarantees();
-    guarantees.retain(|guarantee| !survival::tells(guarantee));
+    guarantees.retain(|guarantee| !survival::has_event_table(guarantee));
     let title = format!("redis-conformance {} · target {}", run.version, run.target);
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
     let has_events = run.verdict.events().next().is_some();
@@ -116,10 +116,10 @@ pub(super) fn documents<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterato
 /// Where the columns of the list stand.
 struct Columns {
     id: usize,
-    /// What stands before the promise.
+    /// What stands before the guarantee.
     before: usize,
     promise: usize,
-    /// For notes, which stand below the promise.
+    /// For notes, which stand below the guarantee.
     room: usize,
 }
 
@@ -138,7 +138,7 @@ impl Columns {
     }
 }
 
-/// Notes that most guarantees of a system share speak of the run, and are told once.
+/// Notes that most guarantees of a system share speak of the run, and are reported once.
 pub(super) fn common_notes(guarantees: &[Guarantee<'_>]) -> BTreeSet<String> {
     let mut systems: BTreeMap<&str, usize> = BTreeMap::new();
     let mut seen: BTreeMap<(&str, String), usize> = BTreeMap::new();
@@ -268,7 +268,7 @@ fn row(out: &mut String, name: &str, text: &str, style: &Style) {
 pub(super) fn rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let step = step_and_message(&scenario.outcome).0.to_owned();
     let last_words = scenario.cause.as_ref().map(|cause| cause.last_words.join("\n")).unwrap_or_default();
-    let mut rows = vec![("step", step), ("because", told(scenario).to_owned()), ("log", last_words)];
+    let mut rows = vec![("step", step), ("because", reason_of(scenario).to_owned()), ("log", last_words)];
     rows.retain(|(name, text)| *name == "because" || !text.is_empty());
     rows.extend(scenario.manifests.iter().map(|place| ("manifest", place.to_string())));
     rows.extend(scenario.evidence.iter().map(|evidence| ("evidence", nearby(evidence))));

@@ -34,7 +34,7 @@ impl Trial {
                 if baseline.is_empty() {
                     continue;
                 }
-                // A document tells the rule first and the special cases, at which such a mutant aims, afterwards.
+                // A document states the rule first and the special cases, at which such a mutant aims, afterwards.
                 let mut mutated: Vec<Case> = baseline.iter().rev().map(|case| Case { mutant: Some(mutant), ..case.clone() }).collect();
                 // The quickest first: the others may never be needed.
                 mutated.sort_by_key(|case| (case.is_tagged("long"), case.manner() == Manner::Disturbs));

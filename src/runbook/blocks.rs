@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_is_missing_or_twice_is_told() {
+    fn an_id_that_is_missing_or_twice_is_reported() {
         let missing = document().block("restore").expect_err("it is not there").to_string();
         assert_eq!(missing, "README.md has no block `# runbook: restore`; it has: backup");
         let twice = Document::parse("```bash\n# runbook: a\n```\n```bash\n# runbook: a\n```\n", Path::new("x.md"));

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-/// Speaks to one target for whoever calls it; gone, with its directory, when dropped.
+/// Speaks to one target for its callers; gone, with its directory, when dropped.
 pub struct Front {
     server: Server,
 }

@@ -36,7 +36,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Gives the call's exit code, or what to tell the user.
+/// Gives the call's exit code, or a message for the user.
 fn call() -> Result<u8, String> {
     let outside = || {
         format!(

@@ -33,7 +33,7 @@ use tokio::{
 const GRACE: Duration = Duration::from_secs(1);
 /// A runbook that reaches another kubectl than ours, by its full path, must not find the user's own cluster.
 const NO_CLUSTER: &str = "/dev/null";
-/// Tells the block's own shell where to note the line that failed.
+/// Where the block's own shell is to note the line that failed.
 const FAILED_LINE: &str = "REDIS_CONFORMANCE_FAILED_LINE";
 
 /// Why a block could not be run at all; a block that fails is no error.

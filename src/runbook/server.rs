@@ -95,7 +95,7 @@ impl Server {
         Ok(Self { room, calls, listening })
     }
 
-    /// A file of the server, which goes with it: `bin`, which must come first on the PATH, the socket that `kubectl` is to be told of, or one
+    /// A file of the server, which goes with it: `bin`, which must come first on the PATH, the socket for `kubectl`, or one
     /// for the run's own use.
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.room.join(name)
@@ -206,11 +206,11 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
         };
         stderr.write(words.as_bytes());
         trouble = result.err().and_then(trouble_of);
-        let told = async {
+        let forwarded = async {
             frames(&mut writer, Tag::Err, words.as_bytes()).await?;
             frames(&mut writer, Tag::Exit, &[number]).await
         };
-        code = told.await.is_ok().then_some(number);
+        code = forwarded.await.is_ok().then_some(number);
     }
     let done = KubectlCall { argv: header.argv, code, took: begun.elapsed(), stderr: stderr.text(), trouble, applied };
     calls.lock().unwrap_or_else(PoisonError::into_inner).push(done);

@@ -34,7 +34,7 @@ pub(crate) fn is_checkout(folder: &Path) -> bool {
     ["features", "k8s"].iter().all(|part| folder.join(part).join("mcp").is_dir())
 }
 
-/// Names in `known` that somebody may have meant, the nearest first.
+/// Names in `known` that the user may have meant, the nearest first.
 pub(crate) fn near<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let name = name.to_lowercase();
     let mut near: Vec<(usize, &str)> = known
@@ -57,7 +57,7 @@ mod tests {
     #[case("MPC", &[])]
     #[case("mcpp", &["mcp"])]
     #[case("postgres", &[])]
-    fn a_slip_is_told_from_another_word(#[case] name: &str, #[case] expected: &[&str]) {
+    fn a_slip_is_distinguished_from_another_word(#[case] name: &str, #[case] expected: &[&str]) {
         assert_eq!(near(name, ["mcp", "agentsmith"]), expected);
     }
 }

@@ -170,7 +170,7 @@ impl Selection {
         self.guarantees.is_empty() || self.guarantees.iter().any(|wanted| wanted.trim_start_matches('@').eq_ignore_ascii_case(guarantee))
     }
 
-    /// The arguments beside the systems that somebody needs who wants to try again.
+    /// The arguments beside the systems that a repetition needs.
     pub(crate) fn chosen_by(&self, config: Option<&Path>) -> Vec<String> {
         self.paths_and_place(config).into_iter().chain(self.charts.arguments(true)).collect()
     }

@@ -48,7 +48,7 @@ pub fn played() -> Option<ExitCode> {
     ))
 }
 
-/// Runs a server until it ends or is told to.
+/// Runs a server until it ends or is asked to.
 fn play(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     Runtime::new()?.block_on(async {
         // As the first process of a container it gets no default action for SIGTERM: it must ask for one.

@@ -27,7 +27,7 @@ pub struct Document {
     pub guarantees: Vec<Guarantee>,
 }
 
-/// One promise: one Rule.
+/// One guarantee: one Rule.
 #[derive(Clone, Debug)]
 pub struct Guarantee {
     /// Its tag without `@`: `MCP-P5`.
@@ -223,7 +223,7 @@ mod tests {
     #[case("needs:memory-limit", false)]
     #[case("long", false)]
     #[case("MCP-", false)]
-    fn ids_are_told_from_other_tags(#[case] tag: &str, #[case] expected: bool) {
+    fn ids_are_distinguished_from_other_tags(#[case] tag: &str, #[case] expected: bool) {
         assert_eq!(is_id(tag), expected);
     }
 

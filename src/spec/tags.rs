@@ -1,4 +1,4 @@
-//! Tag expressions: which scenarios somebody wants, as `@long and not @needs:memory-limit`.
+//! Tag expressions: which scenarios to run, as `@long and not @needs:memory-limit`.
 
 use cucumber::{gherkin::tagexpr::TagOperation, tag::Ext as _};
 use std::{fmt, str::FromStr};

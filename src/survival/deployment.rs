@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     manifest::{ObjectKey, roles},
-    target::{ContainerRef, Obstacle, Target, hopeless, is_of},
+    target::{ContainerRef, Obstacle, Target, is_of, permanent_obstacle},
     traffic::{Answer, Client, Endpoint, Limits, NOBODYS},
 };
 use futures::future::try_join_all;
@@ -268,5 +268,9 @@ pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
     let status = &pod["status"];
     let own: Vec<&Value> =
         status["containerStatuses"].as_array().into_iter().flatten().filter(|status| status["name"] == container).collect();
-    hopeless(&json!({ "status": { "initContainerStatuses": status["initContainerStatuses"], "containerStatuses": own } }), container, 0)
+    permanent_obstacle(
+        &json!({ "status": { "initContainerStatuses": status["initContainerStatuses"], "containerStatuses": own } }),
+        container,
+        0,
+    )
 }

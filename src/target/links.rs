@@ -115,14 +115,14 @@ impl Cuts {
     }
 }
 
-/// The addresses that a pod has for itself. One that has ended still tells those that another may have by now.
+/// The addresses that a pod has for itself. One that has ended still lists those that another may have by now.
 fn addresses(key: &ObjectKey, pod: &Value) -> Result<Vec<IpAddr>, TargetError> {
     if pod["spec"]["hostNetwork"] == true {
         let reason = format!("{key} has the address of its node, from which probes come");
         return Err(Unsupported { capability: Capability::Partition, reason }.into());
     }
-    let told = json::list(pod, "/status/podIPs").iter().filter_map(|address| address["ip"].as_str()?.parse().ok());
-    let addresses: Vec<IpAddr> = if has_ended(pod) { Vec::new() } else { told.collect() };
+    let listed = json::list(pod, "/status/podIPs").iter().filter_map(|address| address["ip"].as_str()?.parse().ok());
+    let addresses: Vec<IpAddr> = if has_ended(pod) { Vec::new() } else { listed.collect() };
     if addresses.is_empty() { Err(TargetError::Missing(format!("address of {key}"))) } else { Ok(addresses) }
 }
 

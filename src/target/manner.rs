@@ -41,7 +41,7 @@ mod tests {
             let may = all.into_iter().filter(|needed| own.may("verb", *needed).is_ok()).count();
             assert_eq!(may, allowed, "{own:?}");
         }
-        let told = format!("{:#}", anyhow::Error::from(Manner::Changes.may("stop_node", Manner::Disturbs).expect_err("refused")));
-        assert!(told.starts_with("stop_node is refused") && told.contains("@disruptive"), "{told}");
+        let message = format!("{:#}", anyhow::Error::from(Manner::Changes.may("stop_node", Manner::Disturbs).expect_err("refused")));
+        assert!(message.starts_with("stop_node is refused") && message.contains("@disruptive"), "{message}");
     }
 }

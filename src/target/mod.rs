@@ -34,7 +34,9 @@ pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
 pub use links::{Link, Loss};
 pub use manner::Manner;
-pub use obstacle::{Obstacle, RESTARTS, hopeless};
+#[doc(hidden)]
+pub use obstacle::permanent_obstacle as hopeless;
+pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
 pub(crate) use owner::is_of;
 use serde_json::Value;
 use std::{
@@ -54,7 +56,7 @@ pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The label by which policies know client pods.
 pub const CLIENT_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "redis-conformance");
 
-/// Why a target did not do as it was told.
+/// Why a target failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
     /// The target lacks a capability.
@@ -298,7 +300,7 @@ pub trait Target: Send + Sync {
         Err(no_node_faults(node).into())
     }
 
-    /// Gives it back: its pods' containers are started anew from what the node's disks kept.
+    /// Gives it back: its pods' containers are restarted from what the node's disks kept.
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
         Err(no_node_faults(node).into())
     }

@@ -1,4 +1,4 @@
-//! Why a pod will never become ready by waiting, as its own status tells.
+//! Why a pod will never become ready by waiting, as its status shows.
 
 use crate::manifest::json::{list, text};
 use serde_json::Value;
@@ -15,7 +15,7 @@ pub struct Obstacle {
     pub words: String,
     /// The manifests ask for something that is not in them, and may be elsewhere.
     pub missing: bool,
-    /// The container that ends again and again, or whose program cannot run.
+    /// The container that crash-loops, or whose program cannot run.
     pub ending: Option<String>,
 }
 
@@ -37,10 +37,10 @@ const PASSES: &[&str] =
 /// What a container runtime says of a program that is not there or may not run: the next start ends in the same way.
 const NOT_RUNNABLE: &[&str] = &["executable file not found", "no such file or directory", "permission denied"];
 
-/// A reason that no waiting mends: a container has been started again `restarts` times and ends again, its program cannot run, or what it asks
+/// A reason that no waiting fixes: a container has been started again `restarts` times and ends again, its program cannot run, or what it asks
 /// for is not there. Only of the container `main` its image counts.
 #[must_use]
-pub fn hopeless(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
+pub fn permanent_obstacle(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
     for status in ["/status/initContainerStatuses", "/status/containerStatuses"].into_iter().flat_map(|statuses| list(pod, statuses)) {
         let name = text(status, "/name");
         if let Some(message) = not_runnable(status) {
@@ -99,7 +99,7 @@ mod tests {
     fn what_a_late_kubelet_tries_again_is_not_hopeless(#[case] reason: &str, #[case] message: &str, #[case] stays: bool) {
         let waiting = json!({ "name": "redis", "state": { "waiting": { "reason": reason, "message": message } } });
         let pod = json!({ "status": { "containerStatuses": [waiting] } });
-        assert_eq!(hopeless(&pod, "redis", 2).is_some(), stays);
+        assert_eq!(permanent_obstacle(&pod, "redis", 2).is_some(), stays);
     }
 
     #[rstest::rstest]
@@ -110,7 +110,7 @@ mod tests {
     fn a_program_that_cannot_run_is_hopeless_at_its_first_start(#[case] state: &str, #[case] message: &str, #[case] expected: bool) {
         let end = json!({ "reason": "StartError", "exitCode": 128, "message": message });
         let status = json!({ "name": "client", "state": { (state): end }, "lastState": { "terminated": end }, "restartCount": 0 });
-        let obstacle = hopeless(&json!({ "status": { "containerStatuses": [status] } }), "client", 2);
+        let obstacle = permanent_obstacle(&json!({ "status": { "containerStatuses": [status] } }), "client", 2);
         assert_eq!(obstacle.map(|obstacle| obstacle.words), expected.then(|| format!("container client cannot start: {message}")));
     }
 }

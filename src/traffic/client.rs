@@ -3,7 +3,7 @@
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
-        DISTRUSTED, met_nobody,
+        DISTRUSTED, connect_failed,
         wire::{Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Pipeline, Reply, Tally, Value, Wanted, What},
     },
     link::{Link, Records},
@@ -49,7 +49,7 @@ impl Reply {
         if let Answer::Value(value) = &self.answer { value.text() } else { None }
     }
 
-    /// The server's certificate is of nobody who is trusted, or has another name; no waiting mends that.
+    /// The server's certificate is of nobody who is trusted, or has another name; no waiting fixes that.
     #[must_use]
     pub fn is_distrusted(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains(DISTRUSTED))
@@ -63,8 +63,14 @@ impl Reply {
 
     /// The client has met no server: its name was not found, or nobody took the connection in time.
     #[must_use]
+    pub fn connect_failed(&self) -> bool {
+        matches!(&self.answer, Answer::Refused(reason) if connect_failed(reason))
+    }
+
+    #[doc(hidden)]
+    #[must_use]
     pub fn met_nobody(&self) -> bool {
-        matches!(&self.answer, Answer::Refused(reason) if met_nobody(reason))
+        self.connect_failed()
     }
 
     /// The number.
@@ -338,7 +344,7 @@ impl Holding {
     }
 }
 
-/// A number that no other workload has, so that values tell whose they are.
+/// A number that no other workload has, so that values show their writer.
 fn seed() -> u64 {
     RandomState::new().hash_one(std::time::SystemTime::now())
 }

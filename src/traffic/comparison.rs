@@ -14,8 +14,8 @@ use std::{
     fmt,
 };
 
-/// So many differences are told one by one; the counts are always whole.
-const TOLD: usize = 20;
+/// The maximum number of differences that are listed; the counts are always whole.
+const MAX_LISTED: usize = 20;
 
 /// What became of the writes of a ledger. Every acknowledged write is exactly one of kept, lost and changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -32,11 +32,11 @@ pub struct Comparison {
     pub phantom: usize,
     /// Writes of unknown fate that are there.
     pub unknown_kept: usize,
-    /// Writes of unknown fate that are not there: never carried out, overwritten or lost, which nobody can tell.
+    /// Writes of unknown fate that are not there: never carried out, overwritten or lost, which cannot be decided.
     pub unknown_lost: usize,
     /// The acknowledged writes that were lost, as a span of time.
     pub loss: Option<Loss>,
-    /// How many acknowledged writes were lost or changed of each server that told its run id.
+    /// How many acknowledged writes were lost or changed of each server that reported its run id.
     pub missed_of: BTreeMap<String, usize>,
     /// The first of them.
     pub differences: Vec<Difference>,
@@ -197,21 +197,21 @@ impl Judge {
 
     pub(super) fn phantom(&mut self, db: u32, key: &str, detail: String) {
         self.result.phantom += 1;
-        self.tell("phantom", db, key, None, detail);
+        self.list_difference("phantom", db, key, None, detail);
     }
 
     pub(super) fn unknown(&mut self, there: bool) {
         if there { self.result.unknown_kept += 1 } else { self.result.unknown_lost += 1 }
     }
 
-    /// A value that is in no record of the ledger: sent by an agent that died before it could tell, or by nobody.
+    /// A value that is in no record of the ledger: sent by an agent that died before it could report, or by nobody.
     pub(super) fn unrecorded(&self, content: &Content) -> bool {
         let Content::Literal(bytes) = content else { return false };
         let text = bytes.text();
         self.incomplete.iter().any(|&seed| value::number_in(&text, seed).is_some_and(|number| !self.recorded.contains(&(seed, number))))
     }
 
-    /// The agent of one of these writes died before it could tell everything.
+    /// The agent of one of these writes died before it could report everything.
     pub(super) fn is_incomplete(&self, writes: &[&Write]) -> bool {
         writes.iter().any(|write| self.incomplete.contains(&write.seed))
     }
@@ -239,11 +239,11 @@ impl Judge {
             *self.result.missed_of.entry(run_id.to_string()).or_default() += 1;
         }
         self.result.missed_unix_ns.push(write.answered_unix_ns);
-        self.tell(what, write.db, &write.key, Some(write.number), detail);
+        self.list_difference(what, write.db, &write.key, Some(write.number), detail);
     }
 
-    fn tell(&mut self, what: &'static str, db: u32, key: &str, write: Option<u64>, detail: String) {
-        if self.result.differences.len() < TOLD {
+    fn list_difference(&mut self, what: &'static str, db: u32, key: &str, write: Option<u64>, detail: String) {
+        if self.result.differences.len() < MAX_LISTED {
             self.result.differences.push(Difference { what, db, key: key.to_owned(), write, detail });
         }
     }

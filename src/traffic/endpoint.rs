@@ -44,7 +44,7 @@ impl Serialize for Secret {
 /// A Redis as a client names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Endpoint {
-    /// A name or an address; looked up anew at each connection.
+    /// A name or an address; looked up again at each connection.
     pub host: String,
     /// The port.
     pub port: u16,
@@ -56,7 +56,7 @@ pub struct Endpoint {
     pub db: u32,
     /// Whom to trust over TLS; none is plain TCP.
     pub tls: Option<Tls>,
-    /// Who tells at each connection which Redis is the master; host and port are then not used.
+    /// The Sentinels that name at each connection which Redis is the master; host and port are then not used.
     pub sentinels: Option<Sentinels>,
     /// The whole login of the Sentinels; it replaces the password and TLS in [`Self::sentinels`].
     #[serde(skip)]

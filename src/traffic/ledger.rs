@@ -3,7 +3,7 @@
 use super::{
     Outage, TrafficError, Workload,
     agent::{
-        met_nobody,
+        connect_failed,
         wire::{Fate, WriteKind},
     },
 };
@@ -60,8 +60,14 @@ impl Write {
 
     /// Its client met no server: its name was not found, or nobody took the connection in time.
     #[must_use]
+    pub fn connect_failed(&self) -> bool {
+        matches!(&self.fate, Fate::Refused { reason } if connect_failed(reason))
+    }
+
+    #[doc(hidden)]
+    #[must_use]
     pub fn met_nobody(&self) -> bool {
-        matches!(&self.fate, Fate::Refused { reason } if met_nobody(reason))
+        self.connect_failed()
     }
 
     /// Redis was not there for it. That a group is there already or no more, or that nothing was pending, is an answer of a Redis at work.
@@ -130,7 +136,7 @@ impl Ledger {
     }
 
     /// Whether every writer has come through since its last failure, and with a write that was not among the first `known`: until then an
-    /// outage has no end that could be told, or one that begins is not seen, since a write that is under way is in no ledger.
+    /// outage has no known end, or one that begins is not seen, since a write that is under way is in no ledger.
     #[must_use]
     pub fn is_settled_since(&self, known: usize) -> bool {
         // A writer sends one write at a time: its last one was sent after all its failures were known.
@@ -138,7 +144,7 @@ impl Ledger {
         last.values().all(|(at, write)| *at >= known && write.is_acknowledged())
     }
 
-    /// How many servers acknowledged, of those that told their run id.
+    /// How many servers acknowledged, of those that reported their run id.
     #[must_use]
     pub fn servers(&self) -> usize {
         let ids = self.writes.iter().filter(|write| write.is_acknowledged()).filter_map(|write| write.run_id.as_deref());

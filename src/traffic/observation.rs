@@ -40,7 +40,7 @@ pub struct Observation {
     pub published: Vec<Published>,
 }
 
-/// What a Sentinel told whoever listened.
+/// What a Sentinel published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Published {
     /// Which Sentinel, as it was called.
@@ -100,7 +100,7 @@ pub struct Observable {
 }
 
 impl Client {
-    /// Looks at the servers twenty times a second until it is told to stop.
+    /// Looks at the servers twenty times a second until it is asked to stop.
     ///
     /// # Errors
     /// The agent is gone.
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_time_with_two_writable_masters_is_told() {
+    fn the_longest_time_with_two_writable_masters_is_reported() {
         let seen = seen(&[
             ("a", Standing::Writable, 0, 500),
             ("b", Standing::Writable, 450, 900),

@@ -218,7 +218,7 @@ mod tests {
     #[case::one_after_the_other(&[(0, "a"), (10, "a"), (20, "b"), (30, "b")], &[])]
     #[case::in_turns(&[(0, "a"), (10, "b"), (20, "a"), (30, "b")], &["a", "b"])]
     #[case::a_third_apart(&[(0, "a"), (10, "b"), (20, "a"), (30, "c")], &["a", "b"])]
-    fn servers_that_acknowledge_in_turns_are_told(#[case] writes: &[(u64, &str)], #[case] expected: &[&str]) {
+    fn servers_that_acknowledge_in_turns_are_reported(#[case] writes: &[(u64, &str)], #[case] expected: &[&str]) {
         let writes: Vec<_> = writes.iter().map(|(at, by)| (*at, at + 1, Fate::Acknowledged, Some(*by))).collect();
         assert_eq!(ledger(&writes).servers_at_once(), expected);
     }

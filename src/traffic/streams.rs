@@ -36,7 +36,7 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
 fn gone(judge: &mut Judge, writes: &[&Write], how: &str) {
     for write in writes {
         match &write.fate {
-            Fate::Acknowledged => judge.lost(write, format!("{} was acknowledged, {how}", told(&write.kind))),
+            Fate::Acknowledged => judge.lost(write, format!("{} was acknowledged, {how}", describe(&write.kind))),
             Fate::Unknown { .. } => judge.unknown(false),
             Fate::Refused { .. } => {}
         }
@@ -132,10 +132,10 @@ impl Stream<'_> {
         };
         match (&write.fate, fault) {
             (Fate::Refused { .. }, _) => {}
-            // Nothing tells a delivery that never was from one whose answer was lost: count it by the group alone.
+            // Nothing distinguishes a delivery that never was from one whose answer was lost: count it by the group alone.
             (Fate::Unknown { .. }, fault) => judge.unknown(fault.is_none() && !matches!(write.kind, WriteKind::Deliver { .. })),
             (Fate::Acknowledged, None) => judge.kept(),
-            (Fate::Acknowledged, Some(fault)) => judge.lost(write, format!("{} was acknowledged, {fault}", told(&write.kind))),
+            (Fate::Acknowledged, Some(fault)) => judge.lost(write, format!("{} was acknowledged, {fault}", describe(&write.kind))),
         }
     }
 
@@ -181,7 +181,7 @@ impl<'a> Lists<'a> {
     }
 }
 
-fn told(kind: &WriteKind) -> String {
+fn describe(kind: &WriteKind) -> String {
     let listed = |entries: &[EntryId]| entries.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     match kind {
         WriteKind::Set { content } => content.to_string(),

@@ -23,7 +23,7 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
     match (content, there) {
         (None, _) => {
             for write in acknowledged {
-                judge.lost(write, format!("{} was acknowledged, the key is gone", told(write)));
+                judge.lost(write, format!("{} was acknowledged, the key is gone", describe(write)));
             }
         }
         (Some(_), Some(there)) if there.is_acknowledged() || there.is_unknown() => {
@@ -32,7 +32,7 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
                 if write.sent_unix_ns <= there.sent_unix_ns {
                     judge.kept();
                 } else {
-                    judge.lost(write, format!("{} was acknowledged, the earlier {} is there", told(write), told(there)));
+                    judge.lost(write, format!("{} was acknowledged, the earlier {} is there", describe(write), describe(there)));
                 }
             }
         }
@@ -49,7 +49,7 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
                 if is_unrecorded {
                     judge.kept();
                 } else {
-                    judge.changed(last, format!("{} was acknowledged, {content} is there", told(last)));
+                    judge.changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
                 }
             }
         }
@@ -60,7 +60,7 @@ fn other_type(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], of_type:
     judge.phantom(db, key, format!("a {of_type} is there, where only strings were written"));
     for write in writes {
         if write.is_acknowledged() {
-            judge.changed(write, format!("{} was acknowledged, a {of_type} is there", told(write)));
+            judge.changed(write, format!("{} was acknowledged, a {of_type} is there", describe(write)));
         } else if write.is_unknown() {
             judge.unknown(false);
         }
@@ -71,6 +71,6 @@ fn value(write: &Write) -> Option<&Content> {
     if let WriteKind::Set { content } = &write.kind { Some(content) } else { None }
 }
 
-fn told(write: &Write) -> String {
+fn describe(write: &Write) -> String {
     value(write).map_or_else(String::new, ToString::to_string)
 }

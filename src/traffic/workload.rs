@@ -72,7 +72,7 @@ pub struct Workload {
     pub value_bytes: usize,
     /// How many write side by side, each on its own connections; a key belongs to one of them.
     pub writers: u32,
-    /// How many keys a place has, which are then written again and again; none is a new key for each write (and one stream a writer).
+    /// How many keys a place has, which are then written repeatedly; none is a new key for each write (and one stream a writer).
     pub keys: Option<u64>,
     /// So many writes in all; none is until stopped.
     pub count: Option<u64>,
@@ -114,7 +114,7 @@ impl Workload {
         self
     }
 
-    /// Writes so many keys a place again and again.
+    /// Writes so many keys a place repeatedly.
     #[must_use]
     pub fn keys(mut self, keys: u64) -> Self {
         self.keys = Some(keys);

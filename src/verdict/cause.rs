@@ -1,4 +1,4 @@
-//! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason, and a report tells it once.
+//! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason, and a report shows it once.
 
 use super::{BLOCKED, Outcome, ScenarioResult, Standing};
 use crate::manifest::Place;
@@ -12,7 +12,7 @@ pub struct Cause {
     /// The last lines of the program that ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_words: Vec<String>,
-    /// The manifests do not contain what the promise is about.
+    /// The manifests do not contain what the guarantee is about.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub absent: bool,
 }

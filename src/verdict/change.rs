@@ -24,7 +24,7 @@ use std::{
 pub enum Found {
     /// What an event does to a Redis.
     Fate(survival::Fate),
-    /// How a promise of a document stands.
+    /// How a guarantee of a document stands.
     Standing(Standing),
 }
 
@@ -40,7 +40,7 @@ impl Found {
         }
     }
 
-    /// Whether writes are lost or a promise is broken.
+    /// Whether writes are lost or a guarantee is broken.
     pub(crate) fn is_bad(self) -> bool {
         self.rank().is_some_and(|rank| rank >= 2)
     }
@@ -118,7 +118,7 @@ pub struct Change {
     pub system: String,
     /// `Deployment shop/redis`, or the promise's id.
     pub subject: String,
-    /// `pod deleted`, or the promise in a sentence.
+    /// `pod deleted`, or the guarantee in a sentence.
     pub what: String,
     /// In the base; `None` where it was not there.
     pub before: Option<Found>,
@@ -402,7 +402,7 @@ impl Changes {
         self.changes.iter().filter(|change| turns.contains(&change.turn))
     }
 
-    /// The Redis and the promises that turned out so, each once.
+    /// The Redis and the guarantees that turned out so, each once.
     fn subjects(&self, turns: &[Turn]) -> String {
         let mut names: Vec<String> = Vec::new();
         for name in self.turned(turns).map(|change| self.worded(&change.system, &change.subject)) {
@@ -446,7 +446,7 @@ impl Changes {
     }
 }
 
-/// What a verdict says of each Redis at each event, and of each promise of a document.
+/// What a verdict says of each Redis at each event, and of each guarantee of a document.
 fn found(verdict: &Verdict) -> Vec<Seen> {
     let mut all = Vec::new();
     let reported = verdict.findings();
@@ -521,16 +521,17 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
 
 /// The first reason for which a promise does not hold.
 fn reasons(guarantee: &Guarantee<'_>) -> Vec<String> {
-    let told = guarantee.scenarios.iter().filter(|scenario| scenario.outcome.standing() == guarantee.standing).find_map(|scenario| {
-        if scenario.outcome == Outcome::Passed {
-            return None;
-        }
-        let words = scenario.cause.as_ref().map_or(step_and_message(&scenario.outcome).1, |cause| &cause.text);
-        let blocked = if scenario.is_blocked() { BLOCKED } else { "" };
-        let place = scenario.manifests.first().map(|place| format!(" ({place})")).unwrap_or_default();
-        Some(format!("{blocked}{}{place}", words.lines().next().unwrap_or_default()))
-    });
-    told.into_iter().collect()
+    let first_reason =
+        guarantee.scenarios.iter().filter(|scenario| scenario.outcome.standing() == guarantee.standing).find_map(|scenario| {
+            if scenario.outcome == Outcome::Passed {
+                return None;
+            }
+            let words = scenario.cause.as_ref().map_or(step_and_message(&scenario.outcome).1, |cause| &cause.text);
+            let blocked = if scenario.is_blocked() { BLOCKED } else { "" };
+            let place = scenario.manifests.first().map(|place| format!(" ({place})")).unwrap_or_default();
+            Some(format!("{blocked}{}{place}", words.lines().next().unwrap_or_default()))
+        });
+    first_reason.into_iter().collect()
 }
 
 /// `keeps all writes`, `violated`.

@@ -163,8 +163,8 @@ impl Verdict {
     fn untried(&self) -> String {
         let (absent, others): (Vec<_>, Vec<_>) =
             self.guarantees().into_iter().filter(|guarantee| guarantee.standing == Standing::Undecided).partition(Guarantee::is_absent);
-        let told = [("not tried", others), ("not here", absent)].into_iter().filter(|(_, guarantees)| !guarantees.is_empty());
-        told.map(|(word, guarantees)| format!("{word}: {}", ids(guarantees))).collect::<Vec<_>>().join("; ")
+        let described = [("not tried", others), ("not here", absent)].into_iter().filter(|(_, guarantees)| !guarantees.is_empty());
+        described.map(|(word, guarantees)| format!("{word}: {}", ids(guarantees))).collect::<Vec<_>>().join("; ")
     }
 
     /// What the first `untested` finding is about. The finding itself says why.
@@ -226,11 +226,11 @@ impl Verdict {
         use survival::Fate;
         let ending = self.exit(strict);
         let all = self.required(required);
-        let told = |(event, _, redis): &(survival::Event, Fate, String)| match redis.as_str() {
+        let described = |(event, _, redis): &(survival::Event, Fate, String)| match redis.as_str() {
             "" => event.to_string(),
             redis => format!("{event} ({redis})"),
         };
-        let of = |wanted: &[Fate]| all.iter().filter(|(_, fate, _)| wanted.contains(fate)).map(told).collect::<Vec<_>>().join(", ");
+        let of = |wanted: &[Fate]| all.iter().filter(|(_, fate, _)| wanted.contains(fate)).map(described).collect::<Vec<_>>().join(", ");
         let (lost, open) = (of(&[Fate::Loses, Fate::NeverStarts]), of(&[Fate::NotTried]));
         match ending.exit {
             Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable if !lost.is_empty() => {

@@ -15,7 +15,7 @@ pub enum Standing {
     NotProven,
     /// Something was left out on purpose.
     Undecided,
-    /// We could not tell.
+    /// We gave no result.
     Broken,
     /// A scenario failed.
     Violated,
@@ -30,7 +30,7 @@ pub struct Guarantee<'a> {
     pub feature: &'a str,
     /// `MCP-P5`.
     pub id: String,
-    /// The promise in one sentence.
+    /// The guarantee in one sentence.
     pub promise: &'a str,
     /// All scenarios together.
     pub standing: Standing,

@@ -36,7 +36,7 @@ pub struct History {
 }
 
 impl History {
-    /// When the first fault happened, from which times are told.
+    /// When the first fault happened, from which times count.
     #[must_use]
     pub fn fault(&self) -> Duration {
         self.events.iter().find(|event| event.kind == EventKind::Fault).map_or(self.span.from, |event| event.at)
@@ -87,7 +87,7 @@ pub struct Event {
 pub enum EventKind {
     /// We broke something.
     Fault,
-    /// We mended it.
+    /// We repaired it.
     Healed,
     /// A Sentinel counts the master as down: `+sdown`.
     SubjectivelyDown,
@@ -125,7 +125,7 @@ pub struct Writes {
     pub lost_before: u32,
     /// When clients wrote: at other times no number means nothing.
     pub went_on: Vec<Span>,
-    /// Somebody looked afterwards what was still there: without that nobody knows what was lost.
+    /// The data was read back; without that, losses are unknown.
     pub compared: bool,
 }
 

@@ -22,7 +22,7 @@ pub enum Fate {
         /// What happened instead.
         reason: String,
     },
-    /// The mutated manifests do not get as far as the promise; counts as survived.
+    /// The mutated manifests do not get as far as the guarantee; counts as survived.
     Stillborn {
         /// Where they ended.
         reason: String,
@@ -32,7 +32,7 @@ pub enum Fate {
         /// What is missing.
         reason: String,
     },
-    /// We could not tell.
+    /// We gave no result.
     Broken {
         /// The whole chain of causes.
         message: String,

@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_of_several_events_is_told_once_and_the_worst_repetition_counts() {
+    fn a_cause_of_several_events_is_reported_once_and_the_worst_repetition_counts() {
         let empty = Some("the data directory /data is an emptyDir");
         let verdict = Verdict::of_events([
             Survival::sample(Event::PodDeleted, Fate::Keeps, None),

@@ -1,4 +1,4 @@
-//! Lets whoever runs a piece of work see which wait of it is under way and how long it may take; it waits for nothing itself.
+//! Lets the caller of a piece of work see which wait of it is under way and how long it may take; it waits for nothing itself.
 
 use std::{
     collections::BTreeMap,
@@ -23,10 +23,10 @@ tokio::task_local! {
     static WATCH: Arc<Watch>;
 }
 
-/// The open waits of a piece of work, by their order, and who is told.
+/// The open waits of a piece of work, by their order, and their listener.
 struct Watch {
     open: Mutex<(u64, BTreeMap<u64, Waiting>)>,
-    tell: Box<dyn Fn(Option<Waiting>) + Send + Sync>,
+    notify: Box<dyn Fn(Option<Waiting>) + Send + Sync>,
 }
 
 impl fmt::Debug for Watch {
@@ -35,11 +35,11 @@ impl fmt::Debug for Watch {
     }
 }
 
-/// Does work, and tells each time which wait of it is under way from now on, if any.
+/// Does work, and reports each time which wait of it is under way from now on, if any.
 ///
 /// Of several it is the one that began first: the others are looks of its own, or run beside it.
-pub async fn watched<F: Future>(tell: impl Fn(Option<Waiting>) + Send + Sync + 'static, work: F) -> F::Output {
-    WATCH.scope(Arc::new(Watch { open: Mutex::default(), tell: Box::new(tell) }), work).await
+pub async fn watched<F: Future>(notify: impl Fn(Option<Waiting>) + Send + Sync + 'static, work: F) -> F::Output {
+    WATCH.scope(Arc::new(Watch { open: Mutex::default(), notify: Box::new(notify) }), work).await
 }
 
 /// A wait is open as long as this lives.
@@ -73,7 +73,7 @@ impl Watch {
         open.insert(number, waiting.clone());
         if open.len() == 1 {
             // Under the lock, so that nobody hears of two changes in the wrong order.
-            (self.tell)(Some(waiting));
+            (self.notify)(Some(waiting));
         }
         number
     }
@@ -84,7 +84,7 @@ impl Watch {
         let was_shown = open.first_key_value().is_some_and(|(first, _)| *first == number);
         open.remove(&number);
         if was_shown {
-            (self.tell)(open.first_key_value().map(|(_, waiting)| waiting.clone()));
+            (self.notify)(open.first_key_value().map(|(_, waiting)| waiting.clone()));
         }
     }
 }
@@ -100,10 +100,10 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// What was told until now: the wait and the seconds that it had left at the time `began`.
-    fn told(heard: &mut UnboundedReceiver<Option<Waiting>>, began: Instant) -> Vec<Option<(String, u64)>> {
+    /// What was reported until now: the wait and the seconds that it had left at the time `began`.
+    fn notifications(receiver: &mut UnboundedReceiver<Option<Waiting>>, began: Instant) -> Vec<Option<(String, u64)>> {
         let left = |waiting: Waiting| (waiting.what, waiting.until.duration_since(began.into_std()).as_secs());
-        std::iter::from_fn(|| heard.try_recv().ok()).map(|waiting| waiting.map(left)).collect()
+        std::iter::from_fn(|| receiver.try_recv().ok()).map(|waiting| waiting.map(left)).collect()
     }
 
     fn some(what: &str, left: u64) -> Option<(String, u64)> {
@@ -118,35 +118,35 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wait_is_told_with_its_deadline_and_again_when_it_is_over() {
-        let (sender, mut heard) = unbounded_channel();
+    async fn a_wait_is_reported_with_its_deadline_and_again_when_it_is_over() {
+        let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         let work = async {
             becomes_ready("a pod", 60, began + 4 * SECOND).await.expect("it comes");
             becomes_ready("PONG", 10, began + 60 * SECOND).await.expect_err("it does not come");
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        assert_eq!(told(&mut heard, began), [some("a pod", 60), None, some("PONG", 14), None]);
+        assert_eq!(notifications(&mut receiver, began), [some("a pod", 60), None, some("PONG", 14), None]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn of_waits_within_each_other_the_outer_one_is_told() {
-        let (sender, mut heard) = unbounded_channel();
+    async fn of_waits_within_each_other_the_outer_one_is_reported() {
+        let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         let work = async {
-            let look = || async {
+            let poll = || async {
                 becomes_ready("the client", 5, began + 2 * SECOND).await?;
                 Ok::<_, TimedOut>(Look::Ready(()))
             };
-            Until::within(30 * SECOND).met("an answer", look).await.expect("it comes");
+            Until::within(30 * SECOND).met("an answer", poll).await.expect("it comes");
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        assert_eq!(told(&mut heard, began), [some("an answer", 30), None]);
+        assert_eq!(notifications(&mut receiver, began), [some("an answer", 30), None]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn of_waits_beside_each_other_the_one_that_is_left_is_told_in_the_end() {
-        let (sender, mut heard) = unbounded_channel();
+    async fn of_waits_beside_each_other_the_one_that_is_left_is_reported_in_the_end() {
+        let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         let work = async {
             let (pod, client) =
@@ -154,12 +154,12 @@ mod tests {
             pod.and(client).expect("both come");
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        assert_eq!(told(&mut heard, began), [some("a pod", 60), some("the client", 20), None]);
+        assert_eq!(notifications(&mut receiver, began), [some("a pod", 60), some("the client", 20), None]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_span_of_time_and_bounded_work_are_waits_too() {
-        let (sender, mut heard) = unbounded_channel();
+        let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         let work = async {
             pause(65 * SECOND).await;
@@ -168,12 +168,12 @@ mod tests {
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
         let expected = [some("the time to pass", 65), None, some("the end of it", 70), None, some("an answer", 75), None];
-        assert_eq!(told(&mut heard, began), expected);
+        assert_eq!(notifications(&mut receiver, began), expected);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_wait_that_is_given_up_is_over() {
-        let (sender, mut heard) = unbounded_channel();
+        let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         let work = async {
             tokio::select! {
@@ -182,13 +182,13 @@ mod tests {
             }
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        let told = told(&mut heard, began);
-        assert_eq!(told.last(), Some(&None), "{told:?}");
+        let notifications = notifications(&mut receiver, began);
+        assert_eq!(notifications.last(), Some(&None), "{notifications:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_other_tasks_wait_for_is_told_to_nobody() {
-        let (sender, mut heard) = unbounded_channel();
+    async fn what_other_tasks_wait_for_is_reported_to_nobody() {
+        let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         becomes_ready("before", 5, began).await.expect("it is there");
         let work = async {
@@ -198,6 +198,6 @@ mod tests {
                 .expect("it comes");
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        assert_eq!(told(&mut heard, began), []);
+        assert_eq!(notifications(&mut receiver, began), []);
     }
 }

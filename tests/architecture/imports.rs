@@ -26,7 +26,8 @@ fn imports(folder: &str, prefixes: &[&str]) -> BTreeMap<String, BTreeSet<String>
             .lines()
             .filter(|line| !line.trim_start().starts_with("//"))
             .collect();
-        let imported = prefixes.iter().flat_map(|prefix| code.split(*prefix).skip(1)).flat_map(first_names).filter(|other| *other != module);
+        let imported =
+            prefixes.iter().flat_map(|prefix| code.split(*prefix).skip(1)).flat_map(first_names).filter(|other| *other != module);
         all.entry(module.clone()).or_default().extend(imported);
     }
     all

@@ -29,17 +29,17 @@ pub(super) const NEEDS: &[Need] = &[
         purpose: "pods run the images that the manifests name",
         required: Required::No,
         remedy: "unset REDIS_CONFORMANCE_WITHOUT_REGISTRY, or name a folder for images in XDG_CACHE_HOME",
-        look: images,
+        detect: images,
     },
     Need {
         name: "redis-server",
         purpose: "the Redis that runs in the pods where no image comes from a registry",
         required: Required::WithoutRegistries,
         remedy: "apt-get install redis-server; in a checkout: ci/bootstrap",
-        look: |_| match Programs::find().redis_servers() {
+        detect: |_| match Programs::find().redis_servers() {
             Ok(all) => {
-                let told: Vec<String> = all.iter().map(|(version, path)| format!("{version} at {}", path.display())).collect();
-                Found::Yes(told.join(", "))
+                let detail: Vec<String> = all.iter().map(|(version, path)| format!("{version} at {}", path.display())).collect();
+                Found::Yes(detail.join(", "))
             }
             Err(missing) => Found::No(missing.reason),
         },
@@ -49,49 +49,49 @@ pub(super) const NEEDS: &[Need] = &[
         purpose: "probes and runbooks of the manifests call it where no image comes from a registry",
         required: Required::WithoutRegistries,
         remedy: "apt-get install redis-tools; in a checkout: ci/bootstrap",
-        look: |_| program("redis-cli", &["--version"], |words| words.split_whitespace().nth(1).map(Into::into)),
+        detect: |_| program("redis-cli", &["--version"], |words| words.split_whitespace().nth(1).map(Into::into)),
     },
     Need {
         name: "kustomize",
         purpose: "renders kustomizations as kubectl apply -k does",
         required: Required::Yes,
         remedy: "kubectl 1.27 or later, https://kubernetes.io/docs/tasks/tools/; in a checkout: ci/bootstrap",
-        look: |_| kustomize(),
+        detect: |_| kustomize(),
     },
     Need {
         name: "nft",
         purpose: "Services and network policies",
         required: Required::Yes,
         remedy: "apt-get install nftables; in a checkout: ci/bootstrap",
-        look: |_| program("nft", &["--version"], |words| words.split_whitespace().nth(1).map(Into::into)),
+        detect: |_| program("nft", &["--version"], |words| words.split_whitespace().nth(1).map(Into::into)),
     },
     Need {
         name: "namespaces",
         purpose: "each pod runs in its own namespaces",
         required: Required::Yes,
         remedy: "run as root, or: sysctl -w kernel.unprivileged_userns_clone=1 user.max_user_namespaces=15000; on Ubuntu also: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; in Docker: --security-opt seccomp=unconfined --security-opt systempaths=unconfined",
-        look: |_| namespaces(),
+        detect: |_| namespaces(),
     },
     Need {
         name: "many uids",
         purpose: "processes run under the uid that the manifest asks for (capability run-as-user)",
         required: Required::No,
         remedy: "apt-get install uidmap && usermod --add-subuids 100000-165535 --add-subgids 100000-165535 USER; in a checkout: ci/bootstrap",
-        look: |_| uids(),
+        detect: |_| uids(),
     },
     Need {
         name: "memory limits",
         purpose: "a container that exceeds its memory limit is killed (capability memory-limit)",
         required: Required::No,
         remedy: "run as root, or in a delegated cgroup: systemd-run --user --scope -p Delegate=yes redis-conformance verify …",
-        look: |_| memory_limits(),
+        detect: |_| memory_limits(),
     },
     Need {
         name: "redis 7.2",
         purpose: "manifests that need Redis 7.2 or later, such as aikernel",
         required: Required::No,
         remedy: "apt-get install redis-server on Debian 13 or later; in a checkout: ci/bootstrap --all, which builds Redis 8.2",
-        look: |_| match Programs::find().redis_servers() {
+        detect: |_| match Programs::find().redis_servers() {
             Ok(all) => match all.iter().find(|(version, _)| is_7_2(version)) {
                 Some((version, path)) => Found::Yes(format!("{version} at {}", path.display())),
                 None => Found::No("each redis-server is older".into()),
@@ -104,14 +104,14 @@ pub(super) const NEEDS: &[Need] = &[
         purpose: "the metrics exporter beside Redis",
         required: Required::No,
         remedy: "apt-get install prometheus-redis-exporter; in a checkout: ci/bootstrap --all",
-        look: |_| program("prometheus-redis-exporter", &["--version"], |words| after(words, "Exporter")),
+        detect: |_| program("prometheus-redis-exporter", &["--version"], |words| after(words, "Exporter")),
     },
     Need {
         name: "postgresql",
         purpose: "the databases of tenants, which some guarantees need",
         required: Required::No,
         remedy: "apt-get install postgresql; in a checkout: ci/bootstrap",
-        look: |_| match Programs::find().image("postgres") {
+        detect: |_| match Programs::find().image("postgres") {
             Ok(image) => Found::Yes(image.programs.values().next_back().map(|path| path.display().to_string()).unwrap_or_default()),
             Err(missing) => Found::No(missing.reason),
         },
@@ -121,14 +121,14 @@ pub(super) const NEEDS: &[Need] = &[
         purpose: "tests alerts and the queries of dashboards",
         required: Required::No,
         remedy: "apt-get install prometheus; in a checkout: ci/bootstrap --all",
-        look: |_| program("promtool", &["--version"], |words| after(words, "version")),
+        detect: |_| program("promtool", &["--version"], |words| after(words, "version")),
     },
     Need {
         name: "cores",
         purpose: "scenarios run at the same time",
         required: Required::No,
         remedy: "use two or more cores; with one core, --jobs 2",
-        look: |_| match available_parallelism() {
+        detect: |_| match available_parallelism() {
             Ok(cores) if cores.get() >= 2 => Found::Yes(cores.to_string()),
             Ok(cores) => Found::No(cores.to_string()),
             Err(error) => Found::No(error.to_string()),
@@ -139,7 +139,7 @@ pub(super) const NEEDS: &[Need] = &[
         purpose: "volumes of the pods and evidence",
         required: Required::Yes,
         remedy: "free some disk space, or use a folder on another disk: TMPDIR for volumes, --evidence for evidence",
-        look: |_| disk(),
+        detect: |_| disk(),
     },
 ];
 
@@ -168,7 +168,7 @@ fn is_7_2(version: &str) -> bool {
 
 /// Runs a program for its version; `None` from `version` means that it speaks in an unknown way, which is still there.
 fn program(name: &str, arguments: &[&str], version: fn(&str) -> Option<String>) -> Found {
-    match said(name, arguments) {
+    match output_of(name, arguments) {
         Ok((path, words)) => Found::Yes(format!("{} at {}", version(&words).unwrap_or_else(|| "unknown version".into()), path.display())),
         Err(why) => Found::No(why),
     }
@@ -180,7 +180,7 @@ fn after(words: &str, word: &str) -> Option<String> {
 }
 
 /// Where a program is and what it says; an error in words.
-fn said(name: &str, arguments: &[&str]) -> Result<(PathBuf, String), String> {
+fn output_of(name: &str, arguments: &[&str]) -> Result<(PathBuf, String), String> {
     // The system's own folder, too, which an ordinary user's PATH often leaves out: that is where runs find it.
     let elsewhere =
         || ["/usr/sbin", "/sbin", "/usr/local/sbin"].into_iter().map(|folder| Path::new(folder).join(name)).find(|path| path.is_file());
@@ -197,7 +197,7 @@ fn said(name: &str, arguments: &[&str]) -> Result<(PathBuf, String), String> {
 fn kustomize() -> Found {
     let mut problems = Vec::new();
     for (name, arguments) in [("kubectl", &["version", "--client"][..]), ("kustomize", &["version"][..])] {
-        match said(name, arguments) {
+        match output_of(name, arguments) {
             Ok((path, words)) => match kustomize_version(&words) {
                 Some((version, true)) => return Found::Yes(format!("{version} in {}", path.display())),
                 Some((version, false)) => problems.push(format!("{} has kustomize {version}, older than 4.5", path.display())),
@@ -224,7 +224,7 @@ fn kustomize_version(words: &str) -> Option<(String, bool)> {
 /// Tries what a run needs, in a process that ends at once.
 fn namespaces() -> Found {
     let arguments = ["--user", "--map-root-user", "--mount", "--net", "--uts", "--ipc", "--pid", "--fork", "--mount-proc", "true"];
-    match said("unshare", &arguments) {
+    match output_of("unshare", &arguments) {
         Ok(_) => Found::Yes("user, mount, network, uts, ipc and pid can be made, and a new /proc mounted".into()),
         Err(why) => Found::No(why),
     }
@@ -304,7 +304,7 @@ mod tests {
     #[case("7.2.0", true)]
     #[case("8.0.2", true)]
     #[case("10.1", true)]
-    fn redis_7_2_is_told_from_older_ones(#[case] version: &str, #[case] expected: bool) {
+    fn redis_7_2_is_distinguished_from_older_ones(#[case] version: &str, #[case] expected: bool) {
         assert_eq!(is_7_2(version), expected);
     }
 
@@ -314,7 +314,7 @@ mod tests {
     #[case::old_kustomize("{Version:kustomize/v4.4.1 GitCommit:x}", None)]
     #[case::kustomize("v5.5.0", Some(("5.5.0", true)))]
     #[case::older("v4.4.1", Some(("4.4.1", false)))]
-    fn kustomize_tells_its_version(#[case] words: &str, #[case] expected: Option<(&str, bool)>) {
+    fn kustomize_shows_its_version(#[case] words: &str, #[case] expected: Option<(&str, bool)>) {
         let version = kustomize_version(words);
         // What is too odd to read must at least not be taken for new enough.
         match expected {

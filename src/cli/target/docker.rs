@@ -7,7 +7,7 @@ use crate::{
     report::{ColorWhen, Style},
     selection::{Selection, home},
     target::{
-        docker::{self, Errand},
+        docker::{self, ContainerCommand},
         image::is_without_registries,
     },
     verdict::Exit,
@@ -24,27 +24,28 @@ use tokio::runtime::Builder;
 /// Runs the command of this process in Docker.
 pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
     let (config, what) = (arguments.config()?, &what.selection());
-    let mut errand = Errand { reads: reads(&config, arguments.config.as_deref(), what), ..Errand::default() };
-    errand.variables.extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
+    let mut container_command =
+        ContainerCommand { reads: reads(&config, arguments.config.as_deref(), what), ..ContainerCommand::default() };
+    container_command.variables.extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
     // There, nothing is a terminal.
     if arguments.color == ColorWhen::Auto
         && Style::of(&io::stdout(), arguments.color).color
         && Style::of(&io::stderr(), arguments.color).color
     {
-        errand.arguments.extend(["--color".into(), "always".into()]);
+        container_command.arguments.extend(["--color".into(), "always".into()]);
     }
-    errand.arguments.extend(env::args_os().skip(1));
+    container_command.arguments.extend(env::args_os().skip(1));
     if !is_without_registries() {
-        errand.images = images(&config, what)?;
+        container_command.images = images(&config, what)?;
     }
     if what.reads_standard_input() {
-        errand.input = manifest::standard_input().context("standard input cannot be read")?;
+        container_command.input = manifest::standard_input().context("standard input cannot be read")?;
     }
     let evidence = &what.evidence;
     fs::create_dir_all(evidence)
         .and_then(|()| tempfile::tempfile_in(evidence))
         .with_context(|| format!("evidence cannot be written to {}; name another folder by --evidence", evidence.display()))?;
-    errand.writes.push(evidence.clone());
+    container_command.writes.push(evidence.clone());
     let mut files = match &arguments.command {
         Command::Verify(verify) => verify.report_files(),
         Command::Demo(demo) => demo.files(),
@@ -52,9 +53,9 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
     };
     // Their folders must exist there as well. What is no file, such as `/dev/stdout`, comes with the output.
     files.retain(|path| path.is_file());
-    errand.reads.extend(files.iter().cloned());
-    errand.writes.extend(files);
-    let code = docker::run(&errand).map_err(anyhow::Error::from)?;
+    container_command.reads.extend(files.iter().cloned());
+    container_command.writes.extend(files);
+    let code = docker::run(&container_command).map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
 }
 
@@ -69,7 +70,7 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
     for path in what.manifests().chain(systems) {
         match runtime.block_on(images_of(&path.to_string_lossy())) {
             Ok(named) => images.extend(named),
-            Err(problem) => tracing::debug!(problem = problem.told(), "no image of Docker goes along"),
+            Err(problem) => tracing::debug!(problem = problem.describe(), "no image of Docker goes along"),
         }
     }
     Ok(images.into_iter().collect())

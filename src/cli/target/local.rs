@@ -77,7 +77,7 @@ impl Provider for Local {
 
     fn remarks(&self) -> Vec<String> {
         if self.programs.asks_registries() {
-            // Then each image is told by itself.
+            // Then each image has its own remark.
             return Vec::new();
         }
         let servers = self.programs.redis_servers().unwrap_or_default();

@@ -247,9 +247,9 @@ impl<'p> Pod<'p> {
         if check["disable"] == true || words.is_empty() {
             return;
         }
-        let patience = seconds(&check["interval"]).unwrap_or(30) * check["retries"].as_i64().unwrap_or(3);
+        let threshold = seconds(&check["interval"]).unwrap_or(30) * check["retries"].as_i64().unwrap_or(3);
         let probe = json!({
-            "exec": { "command": words }, "periodSeconds": 1, "failureThreshold": patience.max(1),
+            "exec": { "command": words }, "periodSeconds": 1, "failureThreshold": threshold.max(1),
             "timeoutSeconds": seconds(&check["timeout"]).unwrap_or(30).max(1),
         });
         self.put(&format!("{CONTAINER}/readinessProbe"), probe, "healthcheck");

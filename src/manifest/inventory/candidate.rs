@@ -84,7 +84,7 @@ impl Candidate {
         Self { paths, ..Self::of(Kind::Compose, Path::new("")) }
     }
 
-    /// The path that tells it from others. Of Compose files that is the last one, unless Docker Compose adds that by itself.
+    /// The path that distinguishes it from others. Of Compose files that is the last one, unless Docker Compose adds that by itself.
     pub(crate) fn path(&self) -> &Path {
         match self.paths.as_slice() {
             [first, last] if compose::override_of(first).is_some_and(|file| files::normal(&file) == files::normal(last)) => first,

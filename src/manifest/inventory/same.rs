@@ -1,4 +1,4 @@
-//! Tells whether two overlays give the same Redis, so that it runs once.
+//! Decides whether two overlays give the same Redis, so that it runs once.
 
 use super::{Deployment, Kind};
 use crate::manifest::{Index, Object, Roles, Untested, json::map};

@@ -27,7 +27,7 @@ impl<'o> Report<'o> {
         self.object.str_at(pointer)
     }
 
-    /// Adds a refusal of a field, told as `field: words`.
+    /// Adds a refusal of a field, written as `field: words`.
     pub(super) fn refuse(&mut self, at: &str, words: impl AsRef<str>) {
         self.found.push(Refusal::of(self.object, at, words.as_ref()));
     }

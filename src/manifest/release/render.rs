@@ -74,7 +74,7 @@ impl Prepared {
         self.render(Action::Install, Action::Install).await
     }
 
-    /// The objects of an upgrade; `None` if the chart does not tell it from an installation.
+    /// The objects of an upgrade; `None` if the chart does not distinguish it from an installation.
     pub(super) async fn upgrade(&self) -> Result<Option<ManifestSet>, String> {
         let asks = self.chart.mentions(&[".IsUpgrade", ".IsInstall"]);
         if self.is_templated || !asks && !self.chart.mentions(&["pre-upgrade", "post-upgrade"]) {
@@ -135,7 +135,7 @@ impl Prepared {
 
     /// Helm's error without the secrets among the values.
     fn refusal(&self, words: &str) -> String {
-        let words = Quoted::by_documents(self.all_values().iter()).told(words);
+        let words = Quoted::by_documents(self.all_values().iter()).redacted(words);
         let is_about_values = words.contains("execution error") || words.contains("schema");
         let remedy = if is_about_values { "; correct your values, or add some with --values or --set" } else { "" };
         format!("Helm cannot render the chart {}: {words}{remedy}", self.chart.name())

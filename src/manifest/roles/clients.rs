@@ -45,7 +45,7 @@ impl Services {
 pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], files: &[File], services: &Services) -> Vec<Address> {
     let owner = container.workload.object;
     let mut found: Vec<Address> = Vec::new();
-    let mut look = |text: &str, variable: &str, place: &Place| {
+    let mut scan = |text: &str, variable: &str, place: &Place| {
         for named in named(text, is_host_variable(variable)) {
             let Some(service) = services.find(&named.host, owner.namespace()) else { continue };
             let address = Address {
@@ -65,14 +65,14 @@ pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], fil
         }
     };
     for variable in environment {
-        look(variable.value.as_deref().unwrap_or_default(), &variable.name, &variable.place);
+        scan(variable.value.as_deref().unwrap_or_default(), &variable.name, &variable.place);
     }
     for (at, word) in ["command", "args"].into_iter().flat_map(|field| container.items(field)) {
-        look(word.as_str().unwrap_or_default(), "", &owner.place_of(&at));
+        scan(word.as_str().unwrap_or_default(), "", &owner.place_of(&at));
     }
     for file in files {
         for (text, number) in file.content.lines().zip(1..) {
-            look(text, "", &Place { line: file.place.line + number, ..file.place.clone() });
+            scan(text, "", &Place { line: file.place.line + number, ..file.place.clone() });
         }
     }
     found

@@ -32,7 +32,7 @@ pub struct Config {
     settings: BTreeMap<String, Vec<Setting>>,
     /// Files that were read, in order.
     pub files: Vec<String>,
-    /// Files that Redis is told to read and that nothing in the set holds.
+    /// Files that Redis is asked to read and that nothing in the set holds.
     pub missing: Vec<(String, Place)>,
     /// Lines that may be anything, each with how many came before it.
     anything: Vec<(usize, Unknown)>,

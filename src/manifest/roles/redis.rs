@@ -130,7 +130,7 @@ impl Redis {
 
 #[doc(hidden)]
 impl ManifestSet {
-    /// The passwords that a container is given by Secrets and by variables of that name; which of them its Redis takes, it tells itself.
+    /// The passwords that a container is given by Secrets and by variables of that name; which of them its Redis takes, only the server knows.
     #[must_use]
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
         let set = Index::of(self);

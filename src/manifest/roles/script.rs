@@ -1,5 +1,5 @@
 //! Reads start scripts as texts: every command in the order in which it is written, with what the manifests fill in. It runs nothing and leaves
-//! no branch out; what depends on the running container stays open, and the running Redis tells it.
+//! no branch out; what depends on the running container stays open, and the running Redis reports it.
 
 mod command;
 mod output;

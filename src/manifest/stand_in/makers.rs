@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 /// An object that stands for one which an operator would make.
 pub(super) struct Maker {
     pub(super) index: usize,
-    /// The entries that it tells.
+    /// The entries that it lists.
     pub(super) entries: Vec<String>,
-    /// It tells all of them: another one is a mistake of the team's.
+    /// It lists all of them: another one is a mistake of the team's.
     pub(super) is_complete: bool,
 }
 

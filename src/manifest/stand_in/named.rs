@@ -75,6 +75,6 @@ pub(super) fn run_replication_controllers(draft: &mut Draft<'_>) {
     }
     if !remarks.is_empty() {
         draft.remarks.append(&mut remarks);
-        draft.index_anew();
+        draft.reindex();
     }
 }

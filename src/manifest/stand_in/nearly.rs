@@ -1,7 +1,7 @@
 //! Whether one name looks like a typing error of another.
 
 /// Whether two different names differ by one slip of the hand: a letter too many, too few or another, two letters swapped, or only by case
-/// and separators. Digits and short words tell things apart on purpose: `app-1` and `app-2`, `cache-eu` and `cache-us`.
+/// and separators. Digits and short words distinguish things on purpose: `app-1` and `app-2`, `cache-eu` and `cache-us`.
 pub(in crate::manifest) fn is_nearly(one: &str, other: &str) -> bool {
     if one == other {
         return false;
@@ -52,7 +52,7 @@ mod tests {
     #[case("cache-eu", "cache-us", false)]
     #[case("redis-auth", "redis-auth-old", false)]
     #[case("", "redis", false)]
-    fn a_slip_is_told_from_another_name(#[case] one: &str, #[case] other: &str, #[case] nearly: bool) {
+    fn a_slip_is_distinguished_from_another_name(#[case] one: &str, #[case] other: &str, #[case] nearly: bool) {
         assert_eq!((is_nearly(one, other), is_nearly(other, one)), (nearly, nearly));
     }
 }

@@ -1,4 +1,4 @@
-//! What volumes of a storage class are, by the provisioner that makes them or, where no file tells it, by the name that clouds give the class.
+//! What volumes of a storage class are, by the provisioner that makes them or, where no file names it, by the name that clouds give the class.
 
 /// How a volume behaves when its pod moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub(super) fn of_provisioner(provisioner: &str) -> Option<Storage> {
     KNOWN.iter().find(|(_, parts, _)| parts.iter().any(|part| provisioner.contains(part))).map(|(storage, ..)| *storage)
 }
 
-/// What volumes of a class of this name most likely are; `None` where the name tells nothing.
+/// What volumes of a class of this name most likely are; `None` where the name gives no hint.
 pub(super) fn of_class(name: &str) -> Option<Storage> {
     let padded = format!("-{}-", name.to_lowercase().replace(['.', '_'], "-"));
     KNOWN.iter().find(|(.., parts)| parts.iter().any(|part| padded.contains(part))).map(|(storage, ..)| *storage)

@@ -124,7 +124,7 @@ fn a_typing_error_is_asked_about_and_left_alone() {
 }
 
 #[test]
-fn a_sealed_secret_tells_what_is_in_it() {
+fn a_sealed_secret_shows_what_is_in_it() {
     let sealed = "---\napiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nmetadata: {name: redis-auth}\nspec: {encryptedData: {password: AgB, other: AgC}}\n";
     let completed = on(&(redis("hostname: a", PASSWORD) + sealed), true);
     assert_eq!(

@@ -132,7 +132,7 @@ mod tests {
     #[case("REDIS_HOST_PASSWORD", "", Meaning::Word)]
     #[case("password", "REDIS_PASSWORD", Meaning::Word)]
     #[case("redis.conf", "", Meaning::File)]
-    fn a_name_tells_what_is_meant(#[case] entry: &str, #[case] variable: &str, #[case] expected: Meaning) {
+    fn a_name_shows_what_is_meant(#[case] entry: &str, #[case] variable: &str, #[case] expected: Meaning) {
         assert_eq!(meaning(entry, variable), expected);
     }
 

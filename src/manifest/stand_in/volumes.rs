@@ -40,7 +40,7 @@ pub(super) fn replace(draft: &mut Draft<'_>) {
     }
     let mut index = 0..;
     draft.set.objects.retain(|_| index.next().is_none_or(|index| gone.binary_search(&index).is_err()));
-    draft.index_anew();
+    draft.reindex();
     draft.remarks.append(&mut remarks);
     shares(draft);
 }
@@ -98,7 +98,7 @@ fn shares(draft: &mut Draft<'_>) {
     }
 }
 
-/// What tells one share from another: `nas.example.com:/exports/redis`.
+/// What distinguishes one share from another: `nas.example.com:/exports/redis`.
 fn address(source: &Value) -> String {
     let parts: Vec<&str> = ["server", "endpoints", "shareName", "path"].iter().filter_map(|field| source[*field].as_str()).collect();
     parts.join(":")

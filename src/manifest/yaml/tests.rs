@@ -95,7 +95,7 @@ fn json_with_tabs_is_read_with_places() {
 }
 
 #[test]
-fn a_template_is_told_from_a_mistake() {
+fn a_template_is_distinguished_from_a_mistake() {
     let error = read_all("metadata:\n  name: {{ .Release.Name }}\n").unwrap_err();
     assert_eq!(error.place.line, 2);
     assert!(error.words.contains("helm template"), "{}", error.words);

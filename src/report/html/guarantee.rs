@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     report::{
-        causes::{Reason, step_and_message, told as because, word},
+        causes::{Reason, reason_of as because, step_and_message, word},
         style::{Paint, seconds},
         survival::paint,
         terminal::{BLOCKED, NOTES, notes, repeated, rows, sign, words},
@@ -22,7 +22,7 @@ pub(super) fn anchor(guarantee: &Guarantee<'_>) -> String {
     format!("{}-{}", letters(guarantee.system), letters(&guarantee.id))
 }
 
-/// The same for the picture of a system that tells most.
+/// The same for the picture of a system that is highlighted.
 pub(super) fn picture(scenario: &ScenarioResult) -> String {
     format!("picture-{}", letters(&scenario.system))
 }
@@ -53,10 +53,10 @@ fn sign_of_scenarios(standing: Standing, scenarios: &[&ScenarioResult]) -> Marku
     sign_of(standing)
 }
 
-/// Open where something is wrong that is told of no guarantee before.
+/// Open where something is wrong that no earlier guarantee shows.
 pub(super) fn details(page: &Page<'_>, guarantee: &Guarantee<'_>) -> Markup {
     let is_new =
-        |scenario: &&ScenarioResult| told_before(guarantee, scenario, page.reasons).is_none() && scenario.outcome != Outcome::Passed;
+        |scenario: &&ScenarioResult| shown_before(guarantee, scenario, page.reasons).is_none() && scenario.outcome != Outcome::Passed;
     let is_wrong = matches!(guarantee.standing, Standing::Violated | Standing::Broken) && guarantee.scenarios.iter().any(is_new);
     let took = guarantee.scenarios.iter().map(|scenario| scenario.took).max().unwrap_or_default();
     html! {
@@ -87,18 +87,18 @@ fn tries<'v>(guarantee: &Guarantee<'v>) -> Vec<Vec<&'v ScenarioResult>> {
     tries
 }
 
-/// Those to be told of the repetitions: each way not to hold once, or else the one in which clients were without Redis for longest.
-fn told<'v>(tries: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
+/// The repetitions to show: each way not to hold once, or else the one in which clients were without Redis for longest.
+fn representatives<'v>(tries: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
     let mut ways = BTreeSet::new();
     let wrong = |scenario: &&&ScenarioResult| scenario.outcome != Outcome::Passed;
-    let told: Vec<&ScenarioResult> = tries
+    let representatives: Vec<&ScenarioResult> = tries
         .iter()
         .filter(wrong)
         .filter(|scenario| ways.insert((scenario.outcome.standing(), step_and_message(&scenario.outcome).0)))
         .copied()
         .collect();
-    if !told.is_empty() {
-        return told;
+    if !representatives.is_empty() {
+        return representatives;
     }
     let without_redis = |scenario: &&&ScenarioResult| {
         let outage = scenario.history.as_ref().and_then(|history| history.outage.as_ref());
@@ -109,14 +109,14 @@ fn told<'v>(tries: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
 }
 
 /// The first guarantee with the same reason, unless it is this one.
-fn told_before<'r>(guarantee: &Guarantee<'_>, scenario: &ScenarioResult, reasons: &'r [Reason<'_, '_>]) -> Option<&'r Guarantee<'r>> {
+fn shown_before<'r>(guarantee: &Guarantee<'_>, scenario: &ScenarioResult, reasons: &'r [Reason<'_, '_>]) -> Option<&'r Guarantee<'r>> {
     let first = reasons.iter().find(|reason| reason.is_of(scenario))?.guarantees[0];
     (anchor(first) != anchor(guarantee)).then_some(first)
 }
 
 fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult]) -> Markup {
     html! {
-        @for scenario in told(tries) {
+        @for scenario in representatives(tries) {
             h3 {
                 (sign_of_scenarios(scenario.outcome.standing(), &[scenario])) " " (scenario.scenario) (repeated(guarantee, scenario))
                 " " small { (seconds(scenario.took)) " · " code { (scenario.place) } }
@@ -126,7 +126,7 @@ fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult
                 Outcome::Unsupported { capability, reason } => p { (word(Standing::NotProven, false)) ": " (capability) ": " (reason) },
                 Outcome::Skipped { .. } => p { (word(Standing::Undecided, scenario.is_absent())) ": " (because(scenario).lines().next().unwrap_or_default()) },
                 Outcome::Failed { .. } | Outcome::Broken { .. } => {
-                    @match told_before(guarantee, scenario, page.reasons) {
+                    @match shown_before(guarantee, scenario, page.reasons) {
                         Some(first) => p { @if scenario.is_blocked() { "blocked, see " } @else { "see " } a href=(format!("#{}", anchor(first))) { (first.id) } },
                         None => dl { @for (name, text) in rows(page.run, scenario) {
                             dt { (name) }
@@ -147,7 +147,7 @@ fn scenario(page: &Page<'_>, guarantee: &Guarantee<'_>, tries: &[&ScenarioResult
     }
 }
 
-/// The picture of a fault with what it says in words: whoever cannot see it loses nothing.
+/// The picture of a fault with what it says in words: the text has all of its facts.
 pub(super) fn figure(history: &History) -> Markup {
     let picture = Picture::of(history);
     let mut states: Vec<State> = history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
@@ -161,7 +161,7 @@ pub(super) fn figure(history: &History) -> Markup {
     };
     html! {
         figure {
-            figcaption { (picture.told) "." }
+            figcaption { (picture.summary) "." }
             (svg::draw(&picture))
             ul.legend { @for state in states { li { (svg::swatch(state)) (meaning(state)) } } }
             ul.events {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::verdict::{Ending, Guarantee, Outcome, Reported, ScenarioResult, Standing};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-pub(super) use picture::told as seen;
+pub(super) use picture::summary as seen;
 use std::{collections::BTreeSet, time::Duration};
 
 /// Even if a text found a way to be more than text, nothing would be loaded, run or sent.
@@ -23,7 +23,7 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 /// What all parts of the page are made from.
 struct Page<'a> {
     run: &'a Run,
-    /// Notes that are told once.
+    /// Notes that are reported once.
     common: &'a BTreeSet<String>,
     reasons: &'a [Reason<'a, 'a>],
     /// Those whose pictures stand at the top.
@@ -35,7 +35,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     let guarantees = run.verdict.guarantees();
     let (common, reasons) = (common_notes(&guarantees), reasons(&guarantees));
     let (ending, counts) = (run.exit(), run.verdict.counts());
-    let page = Page { run, common: &common, reasons: &reasons, shown: telling(run) };
+    let page = Page { run, common: &common, reasons: &reasons, shown: highlights(run) };
     let body = html! {
         (svg::patterns())
         header {
@@ -106,7 +106,7 @@ fn in_lines(page: &str) -> String {
 /// What does not hold, each reason once, with a way to the place of each guarantee below.
 fn wrong(reasons: &[Reason<'_, '_>]) -> Markup {
     let mut wrong: Vec<_> = reasons.iter().filter(|reason| reason.standing > Standing::NotProven && !reason.scenario.is_absent()).collect();
-    wrong.retain(|reason| !reason.guarantees.iter().copied().all(survival::tells));
+    wrong.retain(|reason| !reason.guarantees.iter().copied().all(survival::has_event_table));
     wrong.sort_by_key(|reason| std::cmp::Reverse(reason.standing));
     html! {
         @if !wrong.is_empty() {
@@ -143,22 +143,22 @@ fn untried(reasons: &[Reason<'_, '_>]) -> Markup {
     }
 }
 
-/// The scenario of each system whose picture tells most: one that does not hold, or else the one in which clients were without Redis for longest.
-fn telling(run: &Run) -> Vec<&ScenarioResult> {
-    let mut telling: Vec<(&ScenarioResult, (bool, Duration))> = Vec::new();
+/// The scenario of each system whose picture is highlighted: one that does not hold, or else the one in which clients were without Redis for longest.
+fn highlights(run: &Run) -> Vec<&ScenarioResult> {
+    let mut highlights: Vec<(&ScenarioResult, (bool, Duration))> = Vec::new();
     for scenario in &run.verdict.scenarios {
         let Some(outage) = scenario.history.as_ref().and_then(|history| history.outage.as_ref()) else { continue };
-        let tells = (scenario.outcome != Outcome::Passed, outage.span.time());
-        match telling.iter_mut().find(|(known, _)| known.system == scenario.system) {
-            Some(known) if known.1 < tells => *known = (scenario, tells),
+        let weight = (scenario.outcome != Outcome::Passed, outage.span.time());
+        match highlights.iter_mut().find(|(known, _)| known.system == scenario.system) {
+            Some(known) if known.1 < weight => *known = (scenario, weight),
             Some(_) => {}
-            None => telling.push((scenario, tells)),
+            None => highlights.push((scenario, weight)),
         }
     }
-    telling.into_iter().map(|(scenario, _)| scenario).collect()
+    highlights.into_iter().map(|(scenario, _)| scenario).collect()
 }
 
-/// The pictures that tell most.
+/// The highlighted pictures.
 fn faults(page: &Page<'_>) -> Markup {
     html! {
         @for scenario in &page.shown {
@@ -281,7 +281,7 @@ fn section(page: &Page<'_>, document: &[Guarantee<'_>]) -> Markup {
         section {
             h2 {
                 // What the table above says is not said again.
-                @if document.iter().all(survival::tells) { "How " (document[0].system) " was tested" } @else { (document[0].system) " · " (document[0].feature) }
+                @if document.iter().all(survival::has_event_table) { "How " (document[0].system) " was tested" } @else { (document[0].system) " · " (document[0].feature) }
             }
             @for guarantee in document { (guarantee::details(page, guarantee)) }
         }

@@ -22,7 +22,7 @@ const STEPS: u128 = 6;
 #[derive(Debug, PartialEq)]
 pub(super) struct Picture {
     /// What it shows, in one sentence for those who do not see it.
-    pub(super) told: String,
+    pub(super) summary: String,
     /// Events, with lines that go through everything below.
     pub(super) flags: Vec<Flag>,
     /// How many rows their texts take.
@@ -119,7 +119,7 @@ impl Picture {
             scale.measure("two", two.span, false, format!("two writable masters for {}", short(two.span.time())))
         };
         Self {
-            told: told(history),
+            summary: summary(history),
             flags,
             flag_rows,
             fates: history.writes.iter().flat_map(|writes| fates(writes, scale)).collect(),
@@ -275,7 +275,7 @@ fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
 }
 
 /// The picture in words.
-pub(in crate::report) fn told(history: &History) -> String {
+pub(in crate::report) fn summary(history: &History) -> String {
     let mut parts: Vec<String> = Vec::new();
     if let Some(fault) = history.events.iter().find(|event| event.kind == EventKind::Fault) {
         parts.push(fault.what.clone());
@@ -352,7 +352,7 @@ mod tests {
             ["4250 acknowledged, up to 500 a second", "50 refused"]
         );
         assert_eq!(
-            picture.told,
+            picture.summary,
             "redis-0 is killed; clients are without Redis for 1.50 s, of at most 60 s by the document; no acknowledged write is lost"
         );
         assert_eq!(
@@ -369,7 +369,7 @@ mod tests {
         let picture = Picture::of(&history);
         assert_eq!(names(&picture)[0], "RPO 200 ms, 90 lost");
         assert!(picture.fates.iter().any(|fate| fate.text == "90 of them lost"), "{:?}", picture.fates);
-        assert!(picture.told.ends_with("90 acknowledged writes lost"), "{}", picture.told);
+        assert!(picture.summary.ends_with("90 acknowledged writes lost"), "{}", picture.summary);
     }
 
     #[test]
@@ -379,14 +379,14 @@ mod tests {
         let history = History { two_masters: Some(two), servers: vec![Server { name: "redis-0".into(), stood }], ..kept() };
         let picture = Picture::of(&history);
         assert_eq!(picture.two_masters.expect("a band").label.text, "two writable masters for 812 ms");
-        assert!(picture.told.ends_with("redis-0 and redis-1 both take writes for 812 ms"), "{}", picture.told);
+        assert!(picture.summary.ends_with("redis-0 and redis-1 both take writes for 812 ms"), "{}", picture.summary);
     }
 
     #[test]
     fn without_an_outage_there_is_no_bracket() {
         let picture = Picture::of(&History { outage: None, limit: None, ..kept() });
         assert_eq!(names(&picture), Vec::<&str>::new());
-        assert!(picture.told.contains("clients are never without Redis"), "{}", picture.told);
+        assert!(picture.summary.contains("clients are never without Redis"), "{}", picture.summary);
     }
 
     #[rstest]

@@ -39,7 +39,7 @@ pub(super) fn draw(picture: &Picture) -> Markup {
     html! {
         svg.picture role="img" width="100%" height=(height) {
             title { "What happened over time" }
-            desc { (picture.told) }
+            desc { (picture.summary) }
             @for tick in &picture.ticks {
                 line.grid x1=(x(tick.at)) x2=(x(tick.at)) y1=(top) y2=(bottom + 4) {}
             }
@@ -182,7 +182,7 @@ fn outline(columns: &[f64]) -> String {
     path
 }
 
-/// Height and filling tell states apart, colour only helps.
+/// Height and filling distinguish states, colour only helps.
 fn strip(state: State, part: Part, y: u32) -> Markup {
     let (from, wide) = (x(part.from), wide(part));
     html! {
@@ -197,7 +197,7 @@ fn strip(state: State, part: Part, y: u32) -> Markup {
 }
 
 /// The class of an event, and the path of its sign.
-fn look(kind: EventKind) -> (&'static str, &'static str) {
+fn marker(kind: EventKind) -> (&'static str, &'static str) {
     match kind {
         EventKind::Fault => ("event fault", "M-4.5 -4H4.5L0 5z"),
         EventKind::Healed => ("event healed", "M-4.5 4H4.5L0 -5z"),
@@ -212,12 +212,12 @@ fn top_of(flag: &Flag) -> u32 {
 
 fn line_of(flag: &Flag, bottom: u32) -> Markup {
     let at = x(flag.label.at);
-    html! { line class=(look(flag.kind).0) x1=(at) x2=(at) y1=(top_of(flag) + 7) y2=(bottom) {} }
+    html! { line class=(marker(flag.kind).0) x1=(at) x2=(at) y1=(top_of(flag) + 7) y2=(bottom) {} }
 }
 
 /// The text with a sign of its own at the head of the line.
 fn text_of(flag: &Flag) -> Markup {
-    let (class, sign) = look(flag.kind);
+    let (class, sign) = marker(flag.kind);
     let (anchor, beside) = if flag.label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
     html! {
         svg class=(class) x=(x(flag.label.at)) y=(top_of(flag) + 7) width="1" height="1" overflow="visible" {

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_missing_or_wrong_is_told() {
+    fn a_value_that_is_missing_or_wrong_is_reported() {
         assert_eq!(Args::parse("exec", &words("a -c"), FLAGS).expect_err("no value").to_string(), "error: flag needs an argument: -c");
         assert!(parse("exec -i=perhaps a").is("stdin", false).is_err());
         assert!(parse("exec -c x a").number("container").is_err());

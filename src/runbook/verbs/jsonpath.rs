@@ -160,7 +160,7 @@ mod tests {
     #[case("{.items[?(@.a=\"x\")]}", "unterminated filter")]
     #[case("{.items[a]}", "invalid array index a")]
     #[case("{.items[0] nonsense}", "unrecognized character in action: U+006E 'n'")]
-    fn what_gives_nothing_is_told(#[case] template: &str, #[case] expected: &str) {
+    fn what_gives_nothing_is_reported(#[case] template: &str, #[case] expected: &str) {
         let result = Template::parse(template).and_then(|template| template.render(&list()));
         assert_eq!(result.expect_err("it gives nothing").to_string(), expected);
     }

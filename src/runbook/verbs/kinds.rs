@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_resource_is_told_as_the_server_tells_it() {
+    fn an_unknown_resource_is_reported_as_the_server_shows_it() {
         assert_eq!(one("pdos").expect_err("unknown").to_string(), "error: the server doesn't have a resource type \"pdos\"");
         assert!(one("pods.apps").is_err());
         let several = named("pods,svc").expect("known");

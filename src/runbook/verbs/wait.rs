@@ -118,7 +118,7 @@ async fn one(call: &Call, goal: &Goal, resource: &Resource, key: &ObjectKey, uid
     }
 }
 
-/// Waits until an object is as wanted; one that is made anew under its name, with another `uid`, is not it and has gone too.
+/// Waits until an object is as wanted; one that is recreated under its name, with another `uid`, is not it and has gone too.
 pub(super) async fn reached(call: &Call, goal: &Goal, key: &ObjectKey, uid: &str, limit: Duration) -> Result<(), Halt> {
     let look = || async {
         let object = call.target.get(key).await?;

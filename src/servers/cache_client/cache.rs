@@ -69,7 +69,7 @@ impl Cache {
         let value: Option<Vec<u8>> = self.master.ask(redis::cmd("GET").arg(self.key(thing))).await.ok()?;
         match unpacked(&value?) {
             Ok(text) => Some(text),
-            // Somebody else's, or damaged: it is replaced by what is put there next.
+            // Foreign or damaged: it is replaced by what is put there next.
             Err(error) => {
                 eprintln!("{}", serde_json::json!({ "key": self.key(thing), "unreadable": causes(&error) }));
                 None
@@ -77,7 +77,7 @@ impl Cache {
         }
     }
 
-    /// Loads a thing from behind the cache and puts it there; tells whether Redis has taken it.
+    /// Loads a thing from behind the cache and puts it there; returns whether Redis has taken it.
     pub(crate) async fn put(&self, thing: Thing) -> (String, Result<(), Away>) {
         let (text, defaults) = (thing.load(), &self.settings.defaults);
         let value = if defaults.compresses(text.len()) { Cow::Owned(packed(text.as_bytes())) } else { Cow::Borrowed(text.as_bytes()) };

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 /// How often a deletion is repeated.
 const EVERY: Duration = Duration::from_millis(250);
-/// A deletion counts when Redis acknowledges it so long after the change. What may undo an earlier one is over by then: somebody who had
+/// A deletion counts when Redis acknowledges it so long after the change. What may undo an earlier one is over by then: a client that had
 /// read the old text just before and put it into the cache just after, and a master that was lost before its replicas heard of it.
 const LASTS: Duration = Duration::from_secs(1);
 /// So long after it was connected a client does without the cache: others may still have to take out what changed while there was no master.

@@ -1,4 +1,4 @@
-//! The connection to the master: found by asking, given up when it breaks or hangs, and made anew in the background.
+//! The connection to the master: found by asking, given up when it breaks or hangs, and recreated in the background.
 
 use super::connection_string::Servers;
 use crate::servers::{causes, every};
@@ -19,7 +19,7 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// A deletion that nobody is hurt by: replicas refuse it, and masters that may take no writes.
 const PROBE: [&str; 2] = ["UNLINK", "nobody:has:this:key"];
 
-/// Redis cannot be used now; why is told once, by whoever looks for it anew.
+/// Redis cannot be used now; why is reported once, by the task that reconnects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Away;
 
@@ -32,7 +32,7 @@ pub(crate) struct Master {
 #[derive(Default)]
 struct State {
     link: Option<Link>,
-    told: Told,
+    snapshot: Attempts,
 }
 
 #[derive(Clone)]
@@ -41,9 +41,9 @@ struct Link {
     since: Instant,
 }
 
-/// What is told of the attempts to connect.
+/// The figures of the attempts to connect.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Told {
+pub(crate) struct Attempts {
     /// Attempts to connect since the start.
     attempts: u32,
     /// After how many of them it went on without Redis; 0 where it never had to.
@@ -64,9 +64,9 @@ impl Master {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is told of the attempts to connect.
-    pub(crate) fn told(&self) -> Told {
-        self.state().told.clone()
+    /// The figures of the attempts to connect.
+    pub(crate) fn snapshot(&self) -> Attempts {
+        self.state().snapshot.clone()
     }
 
     /// For how long it has been the same connection; `None` without one.
@@ -91,7 +91,7 @@ impl Master {
         }
     }
 
-    /// Connects, and does so anew whenever the connection was given up. Ends only where the settings want a client to end that begins
+    /// Connects, and does so again whenever the connection was given up. Ends only where the settings want a client to end that begins
     /// without Redis.
     pub(crate) async fn stay_connected(&self) -> anyhow::Error {
         let mut tick = every(AGAIN);
@@ -104,22 +104,25 @@ impl Master {
             let began = Instant::now();
             let found = find(&self.servers).await;
             let mut state = self.state();
-            state.told.attempts += 1;
+            state.snapshot.attempts += 1;
             match found {
                 Ok(connection) => {
                     has_been_there = true;
                     state.link = Some(Link { connection, since: Instant::now() });
-                    println!("{}", serde_json::json!({ "redis": "found", "attempts": state.told.attempts }));
+                    println!("{}", serde_json::json!({ "redis": "found", "attempts": state.snapshot.attempts }));
                 }
                 Err(error) => {
-                    state.told.last_failure_ms = Some(began.elapsed().as_millis());
-                    state.told.reason = Some(causes(&error));
-                    if !has_been_there && state.told.attempts == self.servers.connect_retry {
+                    state.snapshot.last_failure_ms = Some(began.elapsed().as_millis());
+                    state.snapshot.reason = Some(causes(&error));
+                    if !has_been_there && state.snapshot.attempts == self.servers.connect_retry {
                         if self.servers.abort_on_connect_fail {
                             return error;
                         }
-                        state.told.gave_up_after = state.told.attempts;
-                        println!("{}", serde_json::json!({ "redis": "away", "attempts": state.told.attempts, "reason": causes(&error) }));
+                        state.snapshot.gave_up_after = state.snapshot.attempts;
+                        println!(
+                            "{}",
+                            serde_json::json!({ "redis": "away", "attempts": state.snapshot.attempts, "reason": causes(&error) })
+                        );
                     }
                 }
             }

@@ -13,7 +13,7 @@ pub(crate) struct Settings {
     pub(crate) servers: Servers,
     /// How long things are kept, and from which length on they are compressed.
     pub(crate) defaults: Defaults,
-    /// What is told of hits and misses.
+    /// The figures of hits and misses.
     pub(crate) metrics: Metrics,
     /// `INVALIDATION`: whether it takes out of the cache what has changed.
     pub(crate) invalidation: bool,

@@ -18,7 +18,7 @@ use tokio::time::interval;
 /// Hits and misses of each kind.
 type Counts = [[u64; 2]; Kind::NAMES.len()];
 
-/// What is counted and what is told of it.
+/// The counters and their metrics.
 pub(crate) struct Statistics {
     settings: Metrics,
     counted: [[AtomicU64; 2]; Kind::NAMES.len()],
@@ -37,7 +37,7 @@ impl Statistics {
         Self { settings, counted: Default::default(), published: Mutex::default() }
     }
 
-    /// Somebody asked for a thing of that kind.
+    /// A client asked for a thing of that kind.
     pub(crate) fn count(&self, kind: Kind, hit: bool) {
         self.counted[kind as usize][usize::from(!hit)].fetch_add(1, Ordering::Relaxed);
     }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn totals_are_told_by_kind_where_details_are_wanted() {
+    fn totals_are_reported_by_kind_where_details_are_wanted() {
         let mut counts = Counts::default();
         counts[Kind::Search as usize] = [3, 1];
         let published = Published { at: Duration::from_millis(1500), counts };

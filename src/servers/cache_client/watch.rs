@@ -59,7 +59,7 @@ impl Watch {
 
     /// What was seen until now: how often this client read one of the things, how often the cache answered, and how long it took from each
     /// change until it was seen; until now for one that was not.
-    pub(crate) fn told(&self) -> Value {
+    pub(crate) fn snapshot(&self) -> Value {
         let (seen, now) = (self.seen(), since_epoch());
         let latency = |change: &Change| change.seen.unwrap_or_else(|| now.saturating_sub(change.thing.began(change.version)));
         let latencies: Vec<u128> = seen.changes.iter().map(|change| latency(change).as_millis()).collect();
@@ -71,7 +71,7 @@ fn things() -> impl Iterator<Item = Thing> {
     (CHANGING..CHANGING + THINGS).map(|id| Thing { kind: Kind::Relationship, id })
 }
 
-/// Tells the cache of each change that this client makes.
+/// Notifies the cache of each change that this client makes.
 pub(crate) async fn change(cache: Arc<Cache>, part: Part) {
     // Others may have begun before, and of what has changed since they know nothing: so none of the versions is known.
     let mut own: Vec<(Thing, u128)> = things().map(|thing| (thing, 0)).filter(|(thing, _)| thing.id % part.of == part.number).collect();
@@ -88,7 +88,7 @@ pub(crate) async fn change(cache: Arc<Cache>, part: Part) {
     }
 }
 
-/// Reads all things again and again.
+/// Reads all things repeatedly.
 pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
     let mut all: Vec<(Thing, u128)> = things().map(|thing| (thing, thing.version(since_epoch()))).collect();
     let mut tick = every(READ);
@@ -101,7 +101,7 @@ pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
             let newer = *known + 1..=thing.version(now);
             seen.changes.extend(newer.map(|version| Change { thing: *thing, version, seen: None }));
             *known = thing.version(now);
-            // A text that tells no version is nothing new.
+            // A text without a version is nothing new.
             seen.read(*thing, version_of(&answer.text).unwrap_or_default(), answer.from_cache, now);
         }
     }

@@ -24,13 +24,13 @@ struct Service {
     watch: Arc<Watch>,
 }
 
-/// The way to Redis as it is told.
+/// The way to Redis as it is reported.
 #[derive(Debug, Serialize)]
 struct Redis {
     /// Whether answers come from there now.
     is_used: bool,
     #[serde(flatten)]
-    attempts: master::Told,
+    attempts: master::Attempts,
 }
 
 /// The routes.
@@ -53,7 +53,7 @@ async fn metrics(State(Service { cache, .. }): State<Service>) -> Result<String,
 }
 
 async fn redis(State(Service { cache, .. }): State<Service>) -> Json<Redis> {
-    Json(Redis { is_used: cache.is_used(), attempts: cache.master.told() })
+    Json(Redis { is_used: cache.is_used(), attempts: cache.master.snapshot() })
 }
 
 /// A thing, and its key in Redis.
@@ -84,5 +84,5 @@ async fn begin_to_watch(State(Service { cache, watch }): State<Service>, Path(pa
 }
 
 async fn watched(State(Service { watch, .. }): State<Service>) -> Json<Value> {
-    Json(watch.told())
+    Json(watch.snapshot())
 }

@@ -43,7 +43,7 @@ pub(crate) struct Tally {
     took_ms: u64,
 }
 
-/// Does a share of the work in several tasks; `one` does a single piece and tells whether the cache did its part.
+/// Does a share of the work in several tasks; `one` does a single piece and returns whether the cache did its part.
 async fn share<F, W>(cache: &Arc<Cache>, one: F) -> Tally
 where
     F: Fn(Arc<Cache>, u64) -> W,

@@ -59,7 +59,7 @@ impl Bus {
         self.judged(answer).await
     }
 
-    /// Takes the entries that are not taken yet, which stay pending until the end; tells whether there still is such a stream.
+    /// Takes the entries that are not taken yet, which stay pending until the end; returns whether there still is such a stream.
     pub(crate) async fn take(&self, job: &str) -> anyhow::Result<bool> {
         let mut take = redis::cmd("XREADGROUP");
         take.arg("GROUP").arg(&self.settings.group).arg("dispatcher").arg("STREAMS").arg(self.stream(job)).arg(">");
@@ -70,7 +70,7 @@ impl Bus {
         }
     }
 
-    /// Adds an entry to a stream if there still is one, and tells whether there is: a stream that was lost is not begun again.
+    /// Adds an entry to a stream if there still is one, and returns whether there is: a stream that was lost is not begun again.
     pub(crate) async fn add(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
         let mut add = redis::cmd("XADD");
         add.arg(self.stream(job)).arg("NOMKSTREAM").arg("*").arg("kind").arg(kind).arg("step").arg(step);

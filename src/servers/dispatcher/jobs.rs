@@ -13,7 +13,7 @@ use std::{
 };
 
 /// How often streams of running jobs are looked after: a lost job is reported about so soon.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a job is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -31,7 +31,7 @@ pub(crate) enum State {
     Lost,
 }
 
-/// A job as it is told.
+/// A job as it is reported.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Job {
     /// Names it.
@@ -109,10 +109,10 @@ impl Jobs {
         }
     }
 
-    /// Asks until there is an answer, which tells whether the job's stream is there. A job without one is lost and does not go on; one that has
+    /// Asks until there is an answer, which shows whether the job's stream is there. A job without one is lost and does not go on; one that has
     /// ended meanwhile does not either.
     async fn goes_on<F: Future<Output = anyhow::Result<bool>>>(&self, id: &str, ask: impl Fn() -> F) -> bool {
-        let mut tick = every(LOOK);
+        let mut tick = every(POLL_INTERVAL);
         loop {
             tick.tick().await;
             match ask().await {
@@ -129,7 +129,7 @@ impl Jobs {
 
 /// Looks after the streams of running jobs: one that is gone is a job lost.
 pub(crate) async fn watch(jobs: Arc<Jobs>) {
-    let mut tick = every(LOOK);
+    let mut tick = every(POLL_INTERVAL);
     loop {
         tick.tick().await;
         for job in jobs.list().into_iter().filter(|job| job.state == State::Running) {

@@ -1,6 +1,6 @@
 //! The server without tenants and without Redis.
 
-use super::server::{arguments, told, tool, unknown, with_tools};
+use super::server::{arguments, tool, tool_response, unknown, with_tools};
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
     model::{CallToolRequestParams, CallToolResponse, ListToolsResult, PaginatedRequestParams, ServerConfig},
@@ -34,6 +34,6 @@ impl ServerHandler for Calculator {
             return Err(unknown(&request.name));
         }
         let Numbers { numbers } = arguments(request.arguments)?;
-        Ok(told(Ok(json!({ "sum": numbers.iter().sum::<f64>() }))))
+        Ok(tool_response(Ok(json!({ "sum": numbers.iter().sum::<f64>() }))))
     }
 }

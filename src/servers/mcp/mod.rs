@@ -3,8 +3,8 @@
 //! Its argument is the server's name: `postgres` and `minio` have something behind them, `calculator` has no tenants, and under any other name
 //! it keeps the tenants of a server that makes documents. `MISTAKE` makes it wrong on purpose, in one way at a time.
 
+mod backends;
 mod calculator;
-mod faces;
 mod mistake;
 mod server;
 mod settings;
@@ -12,7 +12,7 @@ mod store;
 mod tenants;
 
 use anyhow::bail;
-use faces::{Documents, Face, Minio, Postgres};
+use backends::{Backend, Documents, Minio, Postgres};
 use rmcp::{
     ServerHandler,
     transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager},
@@ -33,7 +33,7 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
 }
 
 /// A server with tenants, which it has loaded before it answers.
-async fn with_tenants<F: Face>(name: &str) -> anyhow::Result<()> {
+async fn with_tenants<F: Backend>(name: &str) -> anyhow::Result<()> {
     let settings = Settings::read(name)?;
     let port = settings.port;
     let tenants = Arc::new(Tenants::<F>::new(&settings)?);

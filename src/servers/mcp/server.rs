@@ -1,6 +1,6 @@
 //! The tools of a server with tenants, over MCP.
 
-use super::{faces::Face, tenants::Tenants};
+use super::{backends::Backend, tenants::Tenants};
 use crate::servers::causes;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
@@ -17,9 +17,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// Shares its tenants with every session.
-pub(crate) struct Server<F: Face>(pub(crate) Arc<Tenants<F>>);
+pub(crate) struct Server<F: Backend>(pub(crate) Arc<Tenants<F>>);
 
-impl<F: Face> Clone for Server<F> {
+impl<F: Backend> Clone for Server<F> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
@@ -57,14 +57,14 @@ pub(crate) fn unknown(name: &str) -> ErrorData {
 }
 
 /// A tool that did its work, or says to its caller why it could not.
-pub(crate) fn told(result: anyhow::Result<Value>) -> CallToolResponse {
+pub(crate) fn tool_response(result: anyhow::Result<Value>) -> CallToolResponse {
     match result {
         Ok(value) => CallToolResult::structured(value).into(),
         Err(error) => CallToolResult::error(vec![ContentBlock::text(causes(&error))]).into(),
     }
 }
 
-impl<F: Face> ServerHandler for Server<F> {
+impl<F: Backend> ServerHandler for Server<F> {
     fn get_info(&self) -> ServerConfig {
         with_tools()
     }
@@ -83,18 +83,18 @@ impl<F: Face> ServerHandler for Server<F> {
             "register_tenant" => {
                 let parameters: F::Parameters = arguments(given)?;
                 let id = F::tenant(&parameters).to_owned();
-                told(self.0.register(parameters).await.map(|warning| match warning {
+                tool_response(self.0.register(parameters).await.map(|warning| match warning {
                     None => json!({ "tenant_id": id, "persisted": true }),
                     Some(warning) => json!({ "tenant_id": id, "persisted": false, "warning": warning }),
                 }))
             }
             "list_tenants" => {
                 let Nothing {} = arguments(given)?;
-                told(Ok(json!({ "tenants": self.0.names() })))
+                tool_response(Ok(json!({ "tenants": self.0.names() })))
             }
             name if name == F::TOOL.0 => {
                 let OfTenant { tenant_id } = arguments(given)?;
-                told(self.0.work(&tenant_id).await.map(|items| json!({ "tenant_id": tenant_id, "items": items })))
+                tool_response(self.0.work(&tenant_id).await.map(|items| json!({ "tenant_id": tenant_id, "items": items })))
             }
             name => return Err(unknown(name)),
         })

@@ -14,7 +14,7 @@ use std::{
 use tokio::sync::Mutex;
 
 /// For a connection, and for each answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Keys that one step of a scan looks at: ten steps for ten thousand tenants.
 const PAGE: usize = 1000;
 
@@ -99,7 +99,7 @@ impl Store {
         if self.gives_up && self.was_lost.load(Ordering::Relaxed) {
             return Err(Trouble::Away("it was lost once".into()));
         }
-        let config = AsyncConnectionConfig::new().set_connection_timeout(Some(PATIENCE)).set_response_timeout(Some(PATIENCE));
+        let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT));
         let connected = self.client.get_multiplexed_async_connection_with_config(&config).await;
         self.was_lost.fetch_or(connected.is_err(), Ordering::Relaxed);
         Ok(slot.insert(connected?).clone())

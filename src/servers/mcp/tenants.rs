@@ -1,7 +1,7 @@
 //! The tenants of a server: in memory while it runs, in Redis for the time after.
 
 use super::{
-    faces::Face,
+    backends::Backend,
     mistake::Mistake,
     settings::Settings,
     store::{Store, Trouble},
@@ -22,7 +22,7 @@ const AGAIN: Duration = Duration::from_millis(250);
 const LONGEST: usize = 255;
 
 /// All tenants of one server.
-pub(crate) struct Tenants<F: Face> {
+pub(crate) struct Tenants<F: Backend> {
     store: Store,
     mistake: Option<Mistake>,
     environment: BTreeMap<String, F::Parameters>,
@@ -32,7 +32,7 @@ pub(crate) struct Tenants<F: Face> {
     registering: tokio::sync::Mutex<()>,
 }
 
-struct Tenant<F: Face> {
+struct Tenant<F: Backend> {
     parameters: F::Parameters,
     pool: F::Pool,
 }
@@ -46,10 +46,10 @@ struct Behind {
     to_save: BTreeSet<String>,
 }
 
-impl<F: Face> Tenants<F> {
+impl<F: Backend> Tenants<F> {
     /// Nobody is loaded yet.
     pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
-        // What stands there may be a secret, so that only the place of a mistake is told.
+        // What stands there may be a secret, so that only the place of a mistake is reported.
         let listed: Vec<F::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
             .map_err(|error| anyhow!("TENANTS is no list of tenants: see column {}", error.column()))?;
         Ok(Self {
@@ -103,7 +103,7 @@ impl<F: Face> Tenants<F> {
         }
     }
 
-    /// Loads from Redis whom nobody has loaded; what cannot be read there is told and left.
+    /// Loads from Redis whom nobody has loaded; what cannot be read there is reported and left.
     async fn load(&self) -> Result<(), Trouble> {
         for (id, text) in self.store.load_all().await? {
             let parameters = text.context("the key holds no text").and_then(|text| self.read(&id, &text));
@@ -153,7 +153,7 @@ impl<F: Face> Tenants<F> {
         }
     }
 
-    /// Registers a tenant, and tells why it is not in Redis yet if it is not. After an error everything is as it was.
+    /// Registers a tenant, and returns why it is not in Redis yet if it is not. After an error everything is as it was.
     pub(crate) async fn register(&self, parameters: F::Parameters) -> anyhow::Result<Option<String>> {
         let id = F::tenant(&parameters).to_owned();
         if !(1..=LONGEST).contains(&id.len()) {
@@ -207,7 +207,7 @@ impl<F: Face> Tenants<F> {
             Err(trouble) => (None, Some(trouble)),
         };
         if let Some(parameters) = found.or_else(|| self.environment.get(id).cloned())
-            // Somebody may have registered it meanwhile.
+            // Another request may have registered it meanwhile.
             && !self.loaded().contains_key(id)
         {
             self.open(id, parameters);

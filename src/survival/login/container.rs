@@ -60,7 +60,7 @@ mod tests {
     #[case("redis-server *:0", false, None)]
     #[case("redis-server /etc/redis.conf", false, None)]
     #[case("sh -c exec redis-server", false, None)]
-    fn a_server_tells_its_port_in_its_title(#[case] title: &str, #[case] is_sentinel: bool, #[case] port: Option<u16>) {
+    fn a_server_shows_its_port_in_its_title(#[case] title: &str, #[case] is_sentinel: bool, #[case] port: Option<u16>) {
         assert_eq!(port_in(title, is_sentinel), port);
     }
 }

@@ -28,7 +28,7 @@ use testcontainers::{
 };
 use tokio_util::io::ReaderStream;
 
-/// The first process reads from a pipe, and ends when nobody holds the other end any more. Whoever comes first makes the pipe.
+/// The first process reads from a pipe, and ends when nobody holds the other end any more. The first process to start makes the pipe.
 const FIRST: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
 /// Holds the other end until its input ends, which Docker closes when this process is gone, however it ended.
 const LEASH: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash";

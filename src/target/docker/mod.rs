@@ -20,7 +20,7 @@ const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
 /// A command for the container, with the files that it needs and makes. Each lies there under the path that it has here.
 #[derive(Debug, Default)]
-pub struct Errand {
+pub struct ContainerCommand {
     /// The arguments of this program.
     pub arguments: Vec<OsString>,
     /// Names of further environment variables that the command reads.
@@ -45,24 +45,24 @@ pub fn container() -> Option<String> {
 ///
 /// # Errors
 /// [`DockerError`] with the remedy.
-pub fn run(errand: &Errand) -> Result<Option<ExitCode>, DockerError> {
+pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
     runtime()?.block_on(async {
         let mut signals = Signals::listen()?;
         let prepared = async {
             let docker = connect().await?;
             let container = Container::start(docker, &image()).await?;
-            let images = container.images(&errand.images).await?;
-            container.bring(files::pack(&errand.reads, &errand.input, images)?).await?;
+            let images = container.images(&container_command.images).await?;
+            container.bring(files::pack(&container_command.reads, &container_command.input, images)?).await?;
             Ok::<_, DockerError>(container)
         };
         let container = tokio::select! {
             container = prepared => container?,
             _ = signals.next() => return Ok(None),
         };
-        let ended = container.command(&errand.arguments, &errand.variables, &mut signals).await;
+        let ended = container.command(&container_command.arguments, &container_command.variables, &mut signals).await;
         let mut fetched = Ok(());
         if ended.is_ok() {
-            for path in &errand.writes {
+            for path in &container_command.writes {
                 fetched = fetched.and(container.fetch(path).await);
             }
         }
@@ -107,3 +107,6 @@ impl Signals {
         futures::future::select_all(all).await.0.unwrap_or("TERM")
     }
 }
+
+#[doc(hidden)]
+pub use ContainerCommand as Errand;

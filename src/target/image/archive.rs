@@ -96,7 +96,7 @@ pub fn write(image: &Image, reference: &str, tools: Option<&Path>, file: &Path) 
         return Err(unwritable(io::Error::other("it is no regular file")));
     }
     let contents = Contents::of(image, &names, Layer::of(image, tools)?).map_err(unwritable)?;
-    // Whoever looks sees the whole archive or none. A link stays one.
+    // A reader sees the whole archive or none. A link stays one.
     let place = fs::canonicalize(file).unwrap_or_else(|_| file.to_path_buf());
     let mut partial = place.clone().into_os_string();
     partial.push(".part");

@@ -1,4 +1,4 @@
-//! Two pods that try whether connections get through between them: one greets whoever comes, the other comes again and again and says how it went.
+//! Two pods that try whether connections get through between them: one greets each visitor, the other comes repeatedly and says how it went.
 
 use crate::wait::{at_most, pause};
 use std::{io, net::Ipv6Addr, process::ExitCode, time::Duration};
@@ -14,7 +14,7 @@ pub const GREETED: &str = "greeted";
 /// Something that stands between may take a connection for a pod that it does not let anybody reach: only a greeting comes from there.
 const GREETING: &[u8] = b"redis-conformance\n";
 /// Longer than a connection takes within a cluster.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// Greets for good.
@@ -56,7 +56,7 @@ fn run(work: impl Future<Output = io::Result<()>>) -> ExitCode {
 async fn greet_at(listener: &TcpListener) -> io::Result<()> {
     loop {
         let (mut visitor, _) = listener.accept().await?;
-        // Whoever has gone again needs no greeting.
+        // A visitor that has left needs no greeting.
         let _gone = visitor.write_all(GREETING).await;
     }
 }
@@ -67,7 +67,7 @@ async fn is_greeted(address: &str) -> io::Result<()> {
         TcpStream::connect(address).await?.read_to_end(&mut heard).await?;
         if heard == GREETING { Ok(()) } else { Err(io::Error::other("another program answers")) }
     };
-    at_most(PATIENCE, "a greeting", visit).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+    at_most(TIMEOUT, "a greeting", visit).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
 }
 
 #[cfg(test)]

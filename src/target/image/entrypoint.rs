@@ -80,8 +80,8 @@ fn failed(program: &std::ffi::OsStr, error: &io::Error) -> ExitCode {
 /// Where a default of a setting goes so that whatever the user says still wins; nowhere if the user's file says something, or it is no server.
 fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Option<usize> {
     let first = arguments.first().map(|first| first.as_bytes());
-    let only_tells = matches!(first, Some(b"-v" | b"--version" | b"-h" | b"--help" | b"--test-memory" | b"--check-system"));
-    if name == "redis-sentinel" || only_tells || arguments.iter().any(|argument| argument == "--sentinel") {
+    let only_prints = matches!(first, Some(b"-v" | b"--version" | b"-h" | b"--help" | b"--test-memory" | b"--check-system"));
+    if name == "redis-sentinel" || only_prints || arguments.iter().any(|argument| argument == "--sentinel") {
         return None;
     }
     match first {

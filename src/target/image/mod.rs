@@ -144,7 +144,7 @@ impl Programs {
         self.source.is_some()
     }
 
-    /// Pulls an image unless something of this machine is to run in its place; whoever starts a container of it asks for this first.
+    /// Pulls an image unless something of this machine is to run in its place; call it before starting a container.
     pub async fn fetch(&self, image: &str, policy: Pull) {
         let reference = ImageRef::parse(image);
         if let Some(source) = &self.source
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_nothing_stands_for_is_told_with_the_line_that_would() {
+    fn an_image_that_nothing_stands_for_is_reported_with_the_line_that_would() {
         let refused = programs().image("bitnami/redis:7.2").expect_err("nothing");
         assert!(refused.to_string().contains("\"bitnami/redis:7.2\": /path/to/program"));
     }
@@ -474,11 +474,11 @@ mod tests {
         let image = programs.image("docker.io/library/redis:8.2-alpine").expect("stands");
         assert_eq!((&image.programs[REAL], image.directories[Path::new("/data")]), (&server, (0o755, 999, 1000)));
         assert_eq!((image.entrypoint, image.command), (vec!["docker-entrypoint.sh".to_owned()], vec!["redis-server".to_owned()]));
-        let told = |image| programs.replacement(image);
-        assert_eq!(told("redis:8.2-alpine").as_deref(), Some("redis:8.2-alpine: Redis 6.2.1 runs in its place"));
-        assert_eq!((told("redis:7-alpine"), told("redis:7.2")), (None, Some("redis:7.2: Redis 7.0.15 runs in its place".into())));
-        assert_eq!(told("valkey/valkey:7-alpine").as_deref(), Some("valkey/valkey:7-alpine: Redis 7.0.15 runs in its place"));
-        assert!(told("busybox").is_some_and(|told| told.contains("the shell and the tools of this machine")));
+        let remark = |image| programs.replacement(image);
+        assert_eq!(remark("redis:8.2-alpine").as_deref(), Some("redis:8.2-alpine: Redis 6.2.1 runs in its place"));
+        assert_eq!((remark("redis:7-alpine"), remark("redis:7.2")), (None, Some("redis:7.2: Redis 7.0.15 runs in its place".into())));
+        assert_eq!(remark("valkey/valkey:7-alpine").as_deref(), Some("valkey/valkey:7-alpine: Redis 7.0.15 runs in its place"));
+        assert!(remark("busybox").is_some_and(|remark| remark.contains("the shell and the tools of this machine")));
     }
 
     #[test]

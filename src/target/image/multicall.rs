@@ -7,13 +7,13 @@ use nix::{
 };
 use std::{env, ffi::OsString, hint::black_box, path::Path, process::ExitCode};
 
-/// The hidden argument of a client pod's main process: waits to be told to end.
+/// The hidden argument of a client pod's main process: waits to be asked to end.
 pub const PAUSE: &str = "__pause";
 /// The hidden argument of a pod that tries what its cluster enforces: says its user, and takes more memory than it may.
 pub const GLUTTON: &str = "__glutton";
-/// The hidden argument of a pod that greets whoever gets through to it.
+/// The hidden argument of a pod that greets each visitor.
 pub const GREETER: &str = "__greeter";
-/// The hidden argument of a pod that goes to the address after it, again and again.
+/// The hidden argument of a pod that goes to the address after it, repeatedly.
 pub const VISITOR: &str = "__visitor";
 /// In MiB; a machine without limits bears it.
 const FILL: usize = 256;

@@ -110,8 +110,8 @@ mod tests {
     #[case("a//b", "lower-case")]
     #[case("", "lower-case")]
     fn a_name_that_no_image_can_have_is_refused_with_the_reason(#[case] text: &str, #[case] reason: &str) {
-        let told = names(text).expect_err("refused");
-        assert!(told.contains(reason), "{told}");
+        let message = names(text).expect_err("refused");
+        assert!(message.contains(reason), "{message}");
     }
 
     #[rstest]

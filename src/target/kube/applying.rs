@@ -1,4 +1,4 @@
-//! How a scenario applies objects to its part of a cluster: what is left out and said, what comes first, and what is somebody's.
+//! How a scenario applies objects to its part of a cluster: what is left out and said, what comes first, and what belongs to others.
 
 use super::{
     cluster::GONE,
@@ -96,7 +96,7 @@ impl Scenario {
         if key.kind == "Namespace" && self.cluster.given.lent.is_some() {
             self.held().namespaces.insert(key.name.clone());
             let left = "it is not made, nor its labels: the run has namespace";
-            // One that stands in no file was never to be made as somebody wrote it.
+            // One that stands in no file was never to be made as it is written.
             if !object.place.file.as_os_str().is_empty() {
                 applied.remarks.push(format!("{key} at {}: {left} {name}", object.place));
             }
@@ -134,7 +134,7 @@ impl Scenario {
             return Ok(());
         }
         let there = match kind.api(namespace).get_opt(name).await {
-            // Whoever may not even see it hears from the server what it may not do.
+            // If the user may not even read it, the server reports the missing right.
             Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(()),
             there => there.map_err(|error| broken(format!("looking for {}", object.key()), error))?,
         };
@@ -224,7 +224,7 @@ impl Scenario {
 }
 
 /// Does not start what the cluster has no image of: pods of which nothing could run are not asked for, and of the others a kubelet does not
-/// try to pull again and again, during which it does little else.
+/// try to pull repeatedly, during which it does little else.
 fn leave_out(outgoing: &mut Value, workload: &Workload<'_>, absent: &BTreeSet<String>) {
     let is_absent = |container: &Container<'_>| absent.contains(container.json["image"].as_str().unwrap_or_default());
     let (out, left): (Vec<_>, Vec<_>) = workload.containers().partition(is_absent);

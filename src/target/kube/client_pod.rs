@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     manifest::{ObjectKey, json},
-    target::{CLIENT_LABEL, ContainerRef, RESTARTS, Target as _, TargetError, hopeless, image::PAUSE},
+    target::{CLIENT_LABEL, ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle},
     wait::{Look, Until},
 };
 use serde_json::{Value, json};
@@ -30,14 +30,14 @@ impl Scenario {
             .on(self.changes())
             .met::<_, TargetError, _>("the client pod to be ready", || async {
                 let Some(pod) = self.get(&key).await? else { return Ok(Look::NotYet("no pod".into())) };
-                if let Some(told) = without_image(&pod) {
+                if let Some(reason) = without_image(&pod) {
                     let image = &self.cluster.given.client_image;
                     return Err(broken(
                         "starting the client pod",
-                        anyhow::anyhow!("the cluster cannot have image {image}: {told}; `redis-conformance image` makes it, --client-image names another"),
+                        anyhow::anyhow!("the cluster cannot have image {image}: {reason}; `redis-conformance image` makes it, --client-image names another"),
                     ));
                 }
-                if let Some(obstacle) = hopeless(&pod, &container.container, RESTARTS) {
+                if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
                     return Err(broken("starting the client pod", anyhow::anyhow!(obstacle.words)));
                 }
                 let state = &pod["status"]["containerStatuses"][0]["state"];
@@ -47,7 +47,7 @@ impl Scenario {
         Ok(container)
     }
 
-    /// Waits until client pods run anew whose nodes were without power: until their kubelets speak, the cluster takes them for ready.
+    /// Waits until client pods run again whose nodes were without power: until their kubelets speak, the cluster takes them for ready.
     pub(super) async fn clients_run_again(&self, since: SystemTime) -> Result<(), TargetError> {
         Until::within(LIMIT)
             .on(self.changes())

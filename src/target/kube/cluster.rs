@@ -42,7 +42,7 @@ type Users = Arc<tokio::sync::Mutex<usize>>;
 /// Whether an image is there, and which fixture of ours that is; or why not. Found out once.
 type Found = Arc<OnceCell<Result<Option<&'static str>, String>>>;
 
-/// Whether the cluster carries something out: the inner error is what was seen instead, the outer one why that cannot be told.
+/// Whether the cluster carries something out: the inner error is what was seen instead, the outer one why that is unknown.
 pub(super) type Tried = Result<Result<(), String>, String>;
 
 /// Gives a run its cluster, and takes it back.
@@ -109,7 +109,7 @@ pub struct Cluster {
     users: Mutex<BTreeMap<(String, String), Users>>,
     /// What the run has made on the cluster.
     debt: Debt,
-    /// Namespaces that were told to go.
+    /// Namespaces that were asked to terminate.
     going: Mutex<BTreeSet<String>>,
 }
 
@@ -235,7 +235,7 @@ impl Cluster {
             .map_err(|error| broken(format!("deleting {kind} {name}"), error))
     }
 
-    /// Tells a namespace to go; it is waited for at the end.
+    /// Deletes a namespace; it is waited for at the end.
     pub(super) async fn let_go(&self, namespace: &str) -> Result<(), TargetError> {
         self.going.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned());
         gone(self.kind("Namespace")?.api("").delete(namespace, &DeleteParams::default()).await)
@@ -272,7 +272,7 @@ impl Cluster {
         let kind = self.kind("Namespace")?;
         let watch = Watches::default();
         let going = self.going.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // Whoever was lent a namespace need not be allowed to see any.
+        // A user with `--namespace` need not be allowed to see any.
         if going.is_empty() {
             return Ok(());
         }
@@ -291,8 +291,8 @@ impl Cluster {
 /// A namespace that stays, and what it says of the reason.
 fn held(namespace: &Value) -> String {
     let conditions = json::list(namespace, "/status/conditions").iter().filter(|condition| condition["status"] == "True");
-    let told: Vec<&str> = conditions.filter_map(|condition| condition["message"].as_str()).collect();
-    format!("namespace {} is {}: {}", json::text(namespace, "/metadata/name"), json::text(namespace, "/status/phase"), told.join(", "))
+    let messages: Vec<&str> = conditions.filter_map(|condition| condition["message"].as_str()).collect();
+    format!("namespace {} is {}: {}", json::text(namespace, "/metadata/name"), json::text(namespace, "/status/phase"), messages.join(", "))
 }
 
 /// Deletes everything of a run that its label names: namespaces, and objects that are in none. One kind that its server cannot serve keeps

@@ -28,7 +28,7 @@ impl Scenario {
         for node in nodes.into_iter().filter(|node| before.get(*node) != after.get(*node)) {
             let is_cut_here = |healing: &Healing| matches!(healing, Healing::OpenLinks { node: cut, .. } if cut == node);
             let Some(ways) = after.get(node) else {
-                self.mend_owed(is_cut_here).await?;
+                self.repair_pending(is_cut_here).await?;
                 continue;
             };
             // What is lost on these ways, and nothing else of this scenario's.

@@ -3,8 +3,8 @@
 use super::{
     error::broken,
     journal::{Debt, Healing},
-    mend::mend,
     nodes::Nodes,
+    repair::repair,
     scenario::{Scenario, Share, not_ours},
 };
 use crate::{
@@ -20,7 +20,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// A whole cluster is started anew.
+/// A whole cluster is restarted.
 const RESTART: Duration = Duration::from_secs(300);
 
 impl Scenario {
@@ -59,15 +59,15 @@ impl Scenario {
         self.held().disturbed.iter().filter(|(_, healing)| is_meant(healing)).cloned().collect()
     }
 
-    async fn mend_one(&self, healing: &Healing) -> Result<(), TargetError> {
+    async fn repair_one(&self, healing: &Healing) -> Result<(), TargetError> {
         let kinds = ready(Ok(Arc::clone(&self.cluster.kinds)));
-        mend(healing, kinds).await.map_err(|error| broken("putting back what a fault has changed", error))
+        repair(healing, kinds).await.map_err(|error| broken("putting back what a fault has changed", error))
     }
 
     /// Puts back what is owed and is meant by this.
-    pub(super) async fn mend_owed(&self, is_meant: impl Fn(&Healing) -> bool) -> Result<(), TargetError> {
+    pub(super) async fn repair_pending(&self, is_meant: impl Fn(&Healing) -> bool) -> Result<(), TargetError> {
         for (debt, healing) in self.owed(is_meant) {
-            self.mend_one(&healing).await?;
+            self.repair_one(&healing).await?;
             self.healed(debt)?;
         }
         Ok(())
@@ -101,7 +101,7 @@ impl Scenario {
         self.watches.forget();
         let owed = self.owed(|healing| matches!(healing, Healing::StartNodes { .. }));
         for (_, healing) in &owed {
-            self.mend_one(healing).await?;
+            self.repair_one(healing).await?;
         }
         Until::within(RESTART)
             .on(self.changes())
@@ -113,7 +113,7 @@ impl Scenario {
             })
             .await?;
         self.clients_run_again(off).await?;
-        // Not before: whoever mends in our place must know that the API server has but begun to start.
+        // Not before: a `clean` that repairs it must know that the API server has but begun to start.
         owed.into_iter().try_for_each(|(debt, _)| self.healed(debt))
     }
 
@@ -164,11 +164,11 @@ impl Scenario {
         Ok(())
     }
 
-    /// Puts back what is still as this scenario left it, the last first; the first problem is told, and nothing is left out for it.
+    /// Puts back what is still as this scenario left it, the last first; the first problem is reported, and nothing is left out for it.
     pub(super) async fn put_back(&self) -> Result<(), TargetError> {
         let mut first = Ok(());
         for (debt, healing) in self.owed(|_| true).into_iter().rev() {
-            first = first.and(self.mend_one(&healing).await.and_then(|()| self.healed(debt)));
+            first = first.and(self.repair_one(&healing).await.and_then(|()| self.healed(debt)));
         }
         first
     }

@@ -17,7 +17,7 @@ const HOUSE_RULES: &[&str] = &[
     "is forbidden: User ",
 ];
 
-/// Something of the cluster does not work. Of what the API server answers its own words are told, and not how the library holds them.
+/// Something of the cluster does not work. Of what the API server answers its own words are reported, and not how the library holds them.
 pub(super) fn broken(doing: impl Into<String>, cause: impl Into<anyhow::Error>) -> TargetError {
     let cause = cause.into();
     let said = cause.chain().find_map(|link| match link.downcast_ref::<kube::Error>() {
@@ -90,15 +90,15 @@ mod tests {
     use rstest::rstest;
 
     #[test]
-    fn what_the_server_answers_is_told_in_its_own_words() {
+    fn what_the_server_answers_is_reported_in_its_own_words() {
         let words = "pods \"a\" is forbidden: exceeded quota: small";
         let error = kube::Error::Api(Status::failure(words, "Forbidden").with_code(403).boxed());
-        let told = format!("{:#}", anyhow::Error::from(broken("making a pod", error)));
-        assert_eq!(told, format!("making a pod: the API server says: {words} (403 Forbidden)"));
+        let shown = format!("{:#}", anyhow::Error::from(broken("making a pod", error)));
+        assert_eq!(shown, format!("making a pod: the API server says: {words} (403 Forbidden)"));
         let error = kube::Error::Api(Status::failure(words, "Forbidden").with_code(403).boxed());
         let within = anyhow::Error::from(error).context("deleting each Pod of run r");
-        let told = format!("{:#}", anyhow::Error::from(broken("clearing", within)));
-        assert_eq!(told, format!("clearing: deleting each Pod of run r: the API server says: {words} (403 Forbidden)"));
+        let shown = format!("{:#}", anyhow::Error::from(broken("clearing", within)));
+        assert_eq!(shown, format!("clearing: deleting each Pod of run r: the API server says: {words} (403 Forbidden)"));
     }
 
     #[rstest]

@@ -1,4 +1,4 @@
-//! What must be mended when a run ends in the middle of a fault: written down before the fault, taken up by `clean`.
+//! What must be repaired when a run ends in the middle of a fault: written down before the fault, taken up by `clean`.
 
 use super::access::Access;
 use crate::{
@@ -24,7 +24,7 @@ use std::{
 /// A cluster may be being made.
 const COMMAND: Duration = Duration::from_secs(180);
 
-/// How one thing is mended.
+/// How one thing is repaired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Healing {
@@ -33,7 +33,7 @@ pub enum Healing {
         /// Docker's names of them, in the order in which they get their addresses back.
         nodes: Vec<String>,
     },
-    /// A node was told to take no pods: let it take some again.
+    /// A node was asked to take no pods: let it take some again.
     Uncordon {
         /// Its name.
         node: String,
@@ -79,7 +79,7 @@ enum Line {
     Healed(u64),
 }
 
-/// The journal of a run that goes on: whoever holds it is alive, which the kernel forgets in no way of ending. Commands that the run has
+/// The journal of a run that goes on: the process that holds it is alive, which the kernel forgets in no way of ending. Commands that the run has
 /// started and that outlive it hold it as well.
 #[derive(Debug)]
 pub struct Journal {
@@ -114,7 +114,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// The journal for a command that breaks or makes something: as long as it runs, nobody mends what is written here.
+    /// The journal for a command that breaks or makes something: as long as it runs, nobody repairs what is written here.
     ///
     /// # Errors
     /// The kernel gives no second descriptor of the file.
@@ -123,7 +123,7 @@ impl Journal {
         Ok(file.try_clone().with_context(|| format!("{}", self.path.display()))?.into())
     }
 
-    /// Writes down what must be mended, before it is broken.
+    /// Writes down what must be repaired, before it is broken.
     ///
     /// # Errors
     /// It is not on the disk, so that nothing may be broken.
@@ -133,10 +133,10 @@ impl Journal {
         Ok(Debt(debt))
     }
 
-    /// It is mended.
+    /// It is repaired.
     ///
     /// # Errors
-    /// It is not on the disk: `clean` would mend it once more, which does no harm.
+    /// It is not on the disk: `clean` would repair it once more, which does no harm.
     pub fn healed(&self, debt: Debt) -> anyhow::Result<()> {
         self.write(&Line::Healed(debt.0))
     }
@@ -169,9 +169,9 @@ impl Journal {
 pub(super) struct Left {
     /// The journal itself.
     pub(super) path: PathBuf,
-    /// What is owed, the last first: what was broken last is mended first; or why that cannot be read.
+    /// What is owed, the last first: what was broken last is repaired first; or why that cannot be read.
     pub(super) debts: anyhow::Result<Vec<Healing>>,
-    // Held, so that nobody else mends the same.
+    // Held, so that nobody else repairs the same.
     _file: File,
 }
 
@@ -213,7 +213,7 @@ async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
             }
             Err(TryLockError::Error(error)) => Err(anyhow::Error::from(error).context(path.display().to_string())),
         };
-        // Somebody else may have mended it meanwhile.
+        // Another process may have repaired it meanwhile.
         if path.exists() {
             left.push(Left { debts: free.and_then(|()| debts(&path)), path, _file: file });
         }
@@ -221,7 +221,7 @@ async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
     Ok(left)
 }
 
-/// Whether the process lives whose run it is; who cannot tell says so.
+/// Whether the process lives whose run it is; if that is unknown, it counts as alive.
 fn lives(path: &Path) -> bool {
     let first = File::open(path).ok().and_then(|file| BufReader::new(file).lines().next()?.ok());
     match first.and_then(|line| serde_json::from_str(&line).ok()) {
@@ -262,7 +262,7 @@ fn folder() -> anyhow::Result<PathBuf> {
 }
 
 impl Left {
-    /// The file goes when everything in it is mended.
+    /// The file goes when everything in it is repaired.
     ///
     /// # Errors
     /// It cannot be removed.
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_that_was_half_written_owes_nothing_and_a_foreign_one_is_told() {
+    async fn a_line_that_was_half_written_owes_nothing_and_a_foreign_one_is_reported() {
         let folder = tempfile::tempdir().expect("a folder");
         fs::write(folder.path().join("r.jsonl"), "{\"owes\":[0,{\"start-nodes\":{\"nodes\":[\"a\"]}}]}\n{\"owes\":[1,{\"sta")
             .expect("written");

@@ -38,7 +38,7 @@ impl Kind {
         }
     }
 
-    /// An object as JSON; the items of a list do not tell what they are.
+    /// An object as JSON; the items of a list do not name their kind.
     pub(super) fn json(&self, object: &DynamicObject) -> Value {
         let mut json = serde_json::to_value(object).unwrap_or_default();
         json["apiVersion"] = self.resource.api_version.as_str().into();

@@ -21,7 +21,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// The object by which one run at a time has the namespace.
 const MARK: &str = "redis-conformance";
-/// Kinds whose objects are somebody's work, or decide what a run finds.
+/// Kinds whose objects belong to the user, or decide what a run finds.
 const WORK: &[&str] =
     &["CronJob", "DaemonSet", "Deployment", "Job", "NetworkPolicy", "PersistentVolumeClaim", "Pod", "PodDisruptionBudget", "StatefulSet"];
 /// Kinds whose objects make others or hold them, each after those that make it.
@@ -41,8 +41,8 @@ pub(super) struct Lent<'a> {
     pub(super) namespace: &'a str,
 }
 
-/// An object that was told to go.
-struct Told<'a> {
+/// An object that was asked to terminate.
+struct Terminating<'a> {
     kind: &'a Kind,
     name: String,
     uid: String,
@@ -56,7 +56,7 @@ impl<'a> Lent<'a> {
     /// Takes the namespace for a run, which from then on may break everything in it.
     ///
     /// # Errors
-    /// There is none of that name, another run has it, or somebody's work is in it.
+    /// There is none of that name, another run has it, or it is not empty.
     pub(super) async fn take(&self, run: &str) -> anyhow::Result<()> {
         let namespace = self.namespace;
         let mark: DynamicObject = serde_json::from_value(json!({
@@ -117,7 +117,7 @@ impl<'a> Lent<'a> {
     /// # Errors
     /// The API server refuses it, or something stays, with what keeps it; whatever could be deleted is.
     pub(super) async fn empty(&self, labels: &str) -> anyhow::Result<()> {
-        // A StatefulSet at work would make a claim anew that was just deleted.
+        // A StatefulSet at work would recreate a claim that was just deleted.
         let makers = self.delete(labels, true).await;
         let others = self.delete(labels, false).await;
         makers.and(others)
@@ -125,25 +125,25 @@ impl<'a> Lent<'a> {
 
     /// Deletes makers and what they have made, or all the rest.
     async fn delete(&self, labels: &str, makers: bool) -> anyhow::Result<()> {
-        let mut told = Vec::new();
+        let mut terminating = Vec::new();
         let is_meant = |kind: &&Kind| MAKERS.contains(&kind.resource.kind.as_str()) == makers;
         let work = async {
             let mut done = Ok(());
             for kind in self.kinds.in_namespaces().filter(is_meant) {
                 // One kind that its server cannot serve keeps nobody from deleting the others.
-                let each = self.delete_each(kind, labels, &mut told).await;
+                let each = self.delete_each(kind, labels, &mut terminating).await;
                 done = done.and(each.with_context(|| format!("deleting each {}", kind.resource.kind)));
             }
-            if makers { done.and(self.end_pods(&mut told).await.context("ending pods")) } else { done }
+            if makers { done.and(self.end_pods(&mut terminating).await.context("ending pods")) } else { done }
         };
         let done = match at_most(ANSWERS, "what was made in the namespace to be deleted", work).await {
             Some(done) => done.with_context(|| format!("emptying namespace {}", self.namespace)),
             None => Err(anyhow::anyhow!("the API server did not answer within {} s", ANSWERS.as_secs())),
         };
-        done.and(self.gone(&told).await)
+        done.and(self.gone(&terminating).await)
     }
 
-    async fn delete_each(&self, kind: &'a Kind, labels: &str, told: &mut Vec<Told<'a>>) -> kube::Result<()> {
+    async fn delete_each(&self, kind: &'a Kind, labels: &str, terminating: &mut Vec<Terminating<'a>>) -> kube::Result<()> {
         let api = kind.api(self.namespace);
         let found = match api.list(&ListParams::default().labels(labels)).await {
             Err(error) if holds_nothing_of_ours(&error) => return Ok(()),
@@ -154,7 +154,7 @@ impl<'a> Lent<'a> {
             if kind.resource.kind == "ConfigMap" && name == MARK {
                 continue;
             }
-            // What has an owner goes with it. The owner stays until then, so that whoever sees it gone need not look for the rest.
+            // What has an owner goes with it. The owner stays until then, so that its absence proves that the rest is gone.
             if object.metadata.owner_references.is_none_or(|owners| owners.is_empty()) {
                 match gone(api.delete(&name, &this_one(DeleteParams::foreground(), Some(uid.clone()))).await) {
                     // Controllers copy labels to what they make, as from a Service to its endpoints, and delete it themselves.
@@ -162,14 +162,14 @@ impl<'a> Lent<'a> {
                     deleted => deleted?,
                 }
             }
-            told.push(Told { kind, name, uid });
+            terminating.push(Terminating { kind, name, uid });
         }
         Ok(())
     }
 
-    /// Ends the pods of what was told to go, and those whose maker a scenario has deleted itself: they bear no labels.
-    async fn end_pods(&self, told: &mut Vec<Told<'a>>) -> kube::Result<()> {
-        let mut of_ours: BTreeSet<String> = told.iter().map(|told| told.uid.clone()).collect();
+    /// Ends the pods of what was asked to terminate, and those whose maker a scenario has deleted itself: they bear no labels.
+    async fn end_pods(&self, terminating: &mut Vec<Terminating<'a>>) -> kube::Result<()> {
+        let mut of_ours: BTreeSet<String> = terminating.iter().map(|terminating| terminating.uid.clone()).collect();
         let mut there: BTreeSet<String> = BTreeSet::new();
         for kind in MAKERS.iter().filter_map(|kind| self.kinds.named(kind)) {
             for object in kind.api(self.namespace).list(&ListParams::default()).await?.items {
@@ -184,20 +184,20 @@ impl<'a> Lent<'a> {
                 if kind.resource.kind == "Pod" && of_ours.contains(&uid) {
                     let at_once = this_one(DeleteParams::default().grace_period(GRACE), Some(uid.clone()));
                     gone(kind.api(self.namespace).delete(&name, &at_once).await)?;
-                    told.push(Told { kind, name, uid });
+                    terminating.push(Terminating { kind, name, uid });
                 }
             }
         }
         Ok(())
     }
 
-    async fn gone(&self, told: &[Told<'_>]) -> anyhow::Result<()> {
+    async fn gone(&self, terminating: &[Terminating<'_>]) -> anyhow::Result<()> {
         let watch = Watches::default();
         Until::within(GONE)
             .on(watch.changes())
             .met(format!("what was made in namespace {} to be gone", self.namespace), || async {
                 let mut left = Vec::new();
-                for Told { kind, name, uid } in told {
+                for Terminating { kind, name, uid } in terminating {
                     let object = watch.get(kind, self.namespace, name).await?;
                     left.extend(object.filter(|object| json::text(object, "/metadata/uid") == uid).map(|object| kept(&object)));
                 }

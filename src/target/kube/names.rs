@@ -26,7 +26,7 @@ const NAME_LIMIT: usize = 253;
 const DIGITS: usize = 8;
 const SERVICE: &str = ".svc";
 
-/// Namespaces of the cluster itself. What a set puts into one lands in a renamed one, but whoever refers to one means the cluster's: its DNS.
+/// Namespaces of the cluster itself. What a set puts into one lands in a renamed one, but a reference to one means the cluster's: its DNS.
 const OF_THE_CLUSTER: &[&str] = &["kube-node-lease", "kube-public", "kube-system"];
 
 /// Cluster-scoped kinds whose objects are renamed: every reference to them is known here.
@@ -57,7 +57,7 @@ const RENAMED: &[&str] = &[
 /// its labels; an empty map of labels is as none.
 #[derive(Debug)]
 pub(super) struct Names {
-    /// `121f-7`: what tells this scenario's names from all others.
+    /// `121f-7`: what distinguishes this scenario's names from all others.
     suffix: String,
     run: String,
     known: RwLock<Known>,
@@ -75,7 +75,7 @@ pub(super) struct Outgoing {
 }
 
 impl Names {
-    /// The names of a run's scenario, which the number tells from the run's others.
+    /// The names of a run's scenario, which the number distinguishes from the run's others.
     pub(super) fn new(run: &str, number: usize) -> Self {
         let last = run.rsplit('-').next().unwrap_or(run);
         Self { suffix: format!("{last}-{number}"), run: run.to_owned(), known: RwLock::default(), lent: None }
@@ -120,7 +120,7 @@ impl Names {
     pub(super) fn outgoing(&self, mut object: Value, namespaced: bool) -> Outgoing {
         let key = key(&object);
         if !namespaced {
-            // Whoever does not know a kind takes its objects to live in a namespace.
+            // Objects of an unknown kind are taken to live in a namespace.
             pointer::remove(&mut object, "/metadata/namespace");
             if !key.name.is_empty() {
                 object["metadata"]["name"] = self.cluster_scoped(&key.kind, &key.name).into();
@@ -193,7 +193,7 @@ impl Names {
         self.known().words(text).unwrap_or_else(|| text.to_owned())
     }
 
-    /// The metadata of the object that bears this scenario's labels: what lives in no namespace and was not declared is somebody else's. In a
+    /// The metadata of the object that bears this scenario's labels: what lives in no namespace and was not declared belongs to others. In a
     /// namespace that was lent everything is found by them, and so are the claims that a StatefulSet makes and leaves.
     fn labelled(&self, known: &Known, key: &ObjectKey, namespaced: bool, object: &Value) -> Vec<String> {
         let whole = "/metadata".to_owned();
@@ -218,7 +218,7 @@ impl Names {
                 _ if RENAMED.contains(&kind) => renamed(name, &self.suffix, limit),
                 _ => name.to_owned(),
             };
-            Entry { telling: self.lent.as_ref() != Some(&cluster), cluster, declared: false }
+            Entry { is_unique: self.lent.as_ref() != Some(&cluster), cluster, declared: false }
         });
         entry.declared |= declared;
         entry.cluster.clone()
@@ -242,8 +242,8 @@ struct Entry {
     cluster: String,
     /// References to it are rewritten.
     declared: bool,
-    /// It ends in the scenario's suffix, so that in free text it means nothing else, which a name of somebody's may: `redis`.
-    telling: bool,
+    /// It ends in the scenario's suffix, so that in free text it means nothing else, which a user's name may: `redis`.
+    is_unique: bool,
 }
 
 impl Known {
@@ -276,8 +276,8 @@ impl Known {
 
     /// A free text with the names on the cluster put back; as all end in the suffix, none is the beginning of another. `None` where it has none.
     fn words(&self, text: &str) -> Option<String> {
-        let telling = self.0.values().flatten().filter(|(_, entry)| entry.telling);
-        let all = telling.map(|(name, entry)| (entry.cluster.as_str(), name.as_str()));
+        let is_unique = self.0.values().flatten().filter(|(_, entry)| entry.is_unique);
+        let all = is_unique.map(|(name, entry)| (entry.cluster.as_str(), name.as_str()));
         let ours: Vec<(&str, &str)> = all.filter(|(cluster, name)| cluster != name && text.contains(cluster)).collect();
         let (mut new, mut rest, mut found) = (String::new(), text, false);
         while let Some(letter) = rest.chars().next() {

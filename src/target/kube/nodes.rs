@@ -3,7 +3,7 @@
 use super::{
     error::broken,
     journal::Journal,
-    program::{PATIENCE, Program},
+    program::{Program, TIMEOUT},
 };
 use crate::target::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
@@ -68,8 +68,8 @@ impl Nodes {
     /// this order each gets its own again, as machines do that come up, and routes that others have to them stay right.
     pub(super) async fn by_address(&self, nodes: &[&str]) -> Result<Vec<String>, TargetError> {
         const FORMAT: &str = "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}";
-        let told = self.docker("asking for the nodes' addresses", &[&["inspect", "--format", FORMAT], nodes].concat()).await?;
-        let mut all: Vec<(Option<Ipv4Addr>, String)> = told.lines().map(addressed).collect();
+        let printed = self.docker("asking for the nodes' addresses", &[&["inspect", "--format", FORMAT], nodes].concat()).await?;
+        let mut all: Vec<(Option<Ipv4Addr>, String)> = printed.lines().map(addressed).collect();
         all.sort();
         Ok(all.into_iter().map(|(_, name)| name).collect())
     }
@@ -89,12 +89,12 @@ impl Nodes {
         self.breaking("cutting links on a node", &["exec", node, "nft", rules], journal).await
     }
 
-    /// Takes a table of them away; one that is gone is no error, and a node that was started anew has none.
+    /// Takes a table of them away; one that is gone is no error, and a node that was restarted has none.
     pub(super) async fn unfilter(&self, node: &str, table: &str) -> Result<(), TargetError> {
         self.within(node, &["nft", &links::no_rules(table)]).await.map(drop)
     }
 
-    /// Deletes what a pod has in emptyDirs; its kubelet makes them anew when it starts the pod again.
+    /// Deletes what a pod has in emptyDirs; its kubelet recreates them when it starts the pod again.
     pub(super) async fn drop_scratch(&self, node: &str, pod: &str) -> Result<(), TargetError> {
         let directory = format!("/var/lib/kubelet/pods/{pod}/volumes/kubernetes.io~empty-dir");
         self.within(node, &["rm", "-rf", &directory]).await.map(drop)
@@ -110,14 +110,14 @@ impl Nodes {
         self.docker("reaching into a node", &[&["exec", node], command].concat()).await
     }
 
-    /// Runs a command that breaks something: nobody mends it before that has ended.
+    /// Runs a command that breaks something: nobody repairs it before that has ended.
     async fn breaking(&self, doing: &str, arguments: &[&str], journal: &Journal) -> Result<(), TargetError> {
         let held = journal.held().map_err(|error| broken(doing, error))?;
-        self.docker.run_with(held, arguments, PATIENCE).await.map(drop).map_err(|error| broken(doing, error))
+        self.docker.run_with(held, arguments, TIMEOUT).await.map(drop).map_err(|error| broken(doing, error))
     }
 
     async fn docker(&self, doing: &str, arguments: &[&str]) -> Result<String, TargetError> {
-        self.docker.run(arguments, PATIENCE).await.map_err(|error| broken(doing, error))
+        self.docker.run(arguments, TIMEOUT).await.map_err(|error| broken(doing, error))
     }
 }
 
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_told_with_their_addresses() {
+    fn nodes_are_reported_with_their_addresses() {
         assert_eq!(addressed("/kind-worker2 172.18.0.10"), (Some(Ipv4Addr::new(172, 18, 0, 10)), "kind-worker2".into()));
         assert_eq!(addressed("/kind-worker"), (None, "kind-worker".into()));
         let mut all = [addressed("/b 172.18.0.10"), addressed("/c 172.18.0.9")];

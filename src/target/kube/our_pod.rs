@@ -3,7 +3,7 @@
 use super::{cluster::Cluster, error::broken, kinds::Kind, names::RUN_LABEL, watches::Watches};
 use crate::{
     manifest::json,
-    target::{RESTARTS, TargetError, hopeless},
+    target::{RESTARTS, TargetError, permanent_obstacle},
     wait::{Look, Until},
 };
 use k8s_openapi::api::core::v1::Pod;
@@ -70,8 +70,8 @@ impl<'a> OurPod<'a> {
     }
 
     /// Waits until the pod is as asked.
-    pub(super) async fn met<T>(&self, limit: Duration, what: &str, look: impl Fn(&Value) -> Look<T>) -> Result<T, TargetError> {
-        self.met_by(self.kind, limit, what, look).await
+    pub(super) async fn met<T>(&self, limit: Duration, what: &str, is_met: impl Fn(&Value) -> Look<T>) -> Result<T, TargetError> {
+        self.met_by(self.kind, limit, what, is_met).await
     }
 
     /// What selects this pod and no other.
@@ -80,7 +80,7 @@ impl<'a> OurPod<'a> {
     }
 
     /// Makes a policy or a budget for the pod, and waits until it is as asked; it goes with the pod.
-    pub(super) async fn under(&self, mut rule: Value, what: &str, look: impl Fn(&Value) -> Look<()>) -> Result<(), TargetError> {
+    pub(super) async fn under(&self, mut rule: Value, what: &str, is_met: impl Fn(&Value) -> Look<()>) -> Result<(), TargetError> {
         let uid = self.met(ACCOUNT, "a pod of ours to be there", |pod| Look::Ready(pod["metadata"]["uid"].clone())).await?;
         // By its version: others have kinds of the same names.
         let served = self.cluster.kinds.of(&rule);
@@ -89,7 +89,7 @@ impl<'a> OurPod<'a> {
         let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": uid });
         rule["metadata"] = json!({ "name": self.name, "ownerReferences": [owner] });
         self.create(kind, rule).await?;
-        self.met_by(kind, START, what, look).await
+        self.met_by(kind, START, what, is_met).await
     }
 
     async fn create(&self, kind: &Kind, mut object: Value) -> Result<(), TargetError> {
@@ -100,14 +100,14 @@ impl<'a> OurPod<'a> {
         made.map_err(|error| broken(format!("making {} {} in namespace {}", kind.resource.kind, self.name, self.namespace), error))
     }
 
-    async fn met_by<T>(&self, kind: &Kind, limit: Duration, what: &str, look: impl Fn(&Value) -> Look<T>) -> Result<T, TargetError> {
+    async fn met_by<T>(&self, kind: &Kind, limit: Duration, what: &str, is_met: impl Fn(&Value) -> Look<T>) -> Result<T, TargetError> {
         let watch = Watches::default();
         Until::within(limit)
             .on(watch.changes())
             .met(what, || async {
                 let object = watch.get(kind, &self.namespace, &self.name).await?;
                 let Some(object) = object else { return Ok(Look::NotYet("it is not there yet".into())) };
-                match (look(&object), hopeless(&object, "", RESTARTS)) {
+                match (is_met(&object), permanent_obstacle(&object, "", RESTARTS)) {
                     (Look::NotYet(_), Some(obstacle)) => Err(broken(format!("waiting for {what}"), anyhow::anyhow!(obstacle.words))),
                     // What keeps others from being ready may be just what was to be seen.
                     (seen, _) => Ok(seen),

@@ -20,13 +20,13 @@ use std::time::Duration;
 const USER: i64 = 54321;
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Why something cannot be told.
+/// Why something is unknown.
 fn unclear(error: TargetError) -> String {
     format!("{:#}", anyhow::Error::from(error))
 }
 
 /// What was tried, as an answer; the inner error says what the cluster lacks.
-pub(super) fn told(tried: Tried) -> Result<Result<(), String>, TargetError> {
+pub(super) fn decided(tried: Tried) -> Result<Result<(), String>, TargetError> {
     tried.map_err(|why| broken("trying what the cluster carries out", anyhow::anyhow!(why)))
 }
 
@@ -40,8 +40,8 @@ pub(super) fn remark(tried: Tried) -> Option<String> {
 
 /// Whether a canary runs; the inner error is why it never will.
 fn runs(pod: &Value) -> Look<Result<(), String>> {
-    if let Some(told) = without_image(pod) {
-        return Look::Ready(Err(format!("the cluster cannot have its image: {told}")));
+    if let Some(decided) = without_image(pod) {
+        return Look::Ready(Err(format!("the cluster cannot have its image: {decided}")));
     }
     let state = &pod["status"]["containerStatuses"][0]["state"];
     match &state["terminated"] {
@@ -112,30 +112,32 @@ mod tests {
 
     #[test]
     fn only_what_is_not_carried_out_is_remarked_on_and_only_what_is_unclear_is_broken() {
-        assert!(told(Ok(Ok(()))).is_ok_and(|told| told.is_ok()) && remark(Ok(Ok(()))).is_none());
+        assert!(decided(Ok(Ok(()))).is_ok_and(|decided| decided.is_ok()) && remark(Ok(Ok(()))).is_none());
         let ignored: Tried = Ok(Err("they get through".into()));
-        assert_eq!(told(ignored.clone()).expect("an answer"), Err("they get through".into()));
+        assert_eq!(decided(ignored.clone()).expect("an answer"), Err("they get through".into()));
         assert_eq!(remark(ignored).as_deref(), Some("accepted, but this cluster does not enforce it: they get through"));
         let unclear: Tried = Err(unclear(broken("making a pod", anyhow::anyhow!("exceeded quota"))));
-        assert!(told(unclear.clone()).is_err() && remark(unclear).is_some_and(|remark| remark.ends_with("making a pod: exceeded quota")));
+        assert!(
+            decided(unclear.clone()).is_err() && remark(unclear).is_some_and(|remark| remark.ends_with("making a pod: exceeded quota"))
+        );
     }
 
     #[test]
     fn a_canary_runs_will_run_or_never_does() {
         let pod = |ready: &str, state: Value| json!({ "status": { "conditions": [{ "type": "Ready", "status": ready }], "containerStatuses": [{ "state": state }] } });
-        let told = |pod: &Value| match runs(pod) {
+        let decided = |pod: &Value| match runs(pod) {
             Look::Ready(runs) => Some(runs.is_ok()),
             Look::NotYet(_) => None,
         };
-        assert_eq!(told(&json!({})), None);
-        assert_eq!(told(&pod("False", json!({ "waiting": { "reason": "ContainerCreating" } }))), None);
-        assert_eq!(told(&pod("True", json!({ "running": {} }))), Some(true));
-        assert_eq!(told(&pod("False", json!({ "terminated": { "exitCode": 2 } }))), Some(false), "an older program knows no such part");
-        assert_eq!(told(&pod("False", json!({ "waiting": { "reason": "ErrImagePull" } }))), Some(false));
+        assert_eq!(decided(&json!({})), None);
+        assert_eq!(decided(&pod("False", json!({ "waiting": { "reason": "ContainerCreating" } }))), None);
+        assert_eq!(decided(&pod("True", json!({ "running": {} }))), Some(true));
+        assert_eq!(decided(&pod("False", json!({ "terminated": { "exitCode": 2 } }))), Some(false), "an older program knows no such part");
+        assert_eq!(decided(&pod("False", json!({ "waiting": { "reason": "ErrImagePull" } }))), Some(false));
     }
 
     #[test]
-    fn a_probe_that_is_not_killed_or_is_somebody_else_tells_what_is_lacking() {
+    fn a_probe_that_is_not_killed_or_is_somebody_else_shows_what_is_lacking() {
         let probed = judge(&json!({ "reason": "OOMKilled", "exitCode": 137 }), "uid 54321\n");
         assert!(probed.memory.is_ok() && probed.user.is_ok());
         let probed = judge(&json!({ "reason": "Completed", "exitCode": 0 }), "uid 0\n");

@@ -68,9 +68,9 @@ impl Scenario {
                 Ok(())
             };
             let (written, stdout, stderr, status) = tokio::join!(writing, read(out), read(err), OptionFuture::from(process.take_status()));
-            let told = |error: io::Error| broken(doing(), error);
-            written.map_err(told)?;
-            let (stdout, mut stderr) = (stdout.map_err(told)?, stderr.map_err(told)?);
+            let reported = |error: io::Error| broken(doing(), error);
+            written.map_err(reported)?;
+            let (stdout, mut stderr) = (stdout.map_err(reported)?, stderr.map_err(reported)?);
             let status = status.flatten().ok_or_else(|| broken(doing(), anyhow!("the connection broke before the command had ended")))?;
             let (code, words) = code(&status).ok_or_else(|| broken(doing(), anyhow!("{}", message(&status))))?;
             stderr.extend_from_slice(words.as_bytes());
@@ -177,7 +177,7 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
     Ok(all)
 }
 
-/// The output of a command that goes on as long as somebody may read it, or until the way to it is cut.
+/// The output of a command that goes on as long as it has a reader, or until the way to it is cut.
 struct Output<R> {
     inner: Pin<Box<R>>,
     /// A connection to a machine without power says nothing, not even that it is over.
@@ -204,8 +204,9 @@ fn code(status: &Status) -> Option<(i32, String)> {
         return Some((0, String::new()));
     }
     let causes = status.details.iter().flat_map(|details| details.causes.iter().flatten());
-    let told = causes.filter(|cause| cause.reason.as_deref() == Some("ExitCode")).find_map(|cause| cause.message.as_deref()?.parse().ok());
-    if let Some(code) = told {
+    let reported =
+        causes.filter(|cause| cause.reason.as_deref() == Some("ExitCode")).find_map(|cause| cause.message.as_deref()?.parse().ok());
+    if let Some(code) = reported {
         return Some((code, String::new()));
     }
     let words = message(status);

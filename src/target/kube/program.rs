@@ -10,7 +10,7 @@ use std::{
 use tokio::process::Command;
 
 /// Longer than a program takes for anything that is but asked, on a busy machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Lines of what a program says when it fails.
 const LAST_WORDS: usize = 12;
 
@@ -39,12 +39,12 @@ impl Program {
     /// Runs it to its end, and gives what it printed.
     ///
     /// # Errors
-    /// It does not start, takes too long, or fails: then with its own last words.
+    /// It does not start, takes too long, or fails: then with the end of its output.
     pub(super) async fn run(&self, arguments: &[&str], limit: Duration) -> anyhow::Result<String> {
         self.run_with(Stdio::null(), arguments, limit).await
     }
 
-    /// The same with this as its standard input: `Journal::held`, so that nobody mends what it is still breaking if we are killed.
+    /// The same with this as its standard input: `Journal::held`, so that nobody repairs what it is still breaking if we are killed.
     ///
     /// # Errors
     /// As [`Program::run`].
@@ -76,15 +76,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_fails_is_told_with_its_own_words() {
-        let error = program("/bin/sh").run(&["-c", "echo no such node >&2; exit 3"], PATIENCE).await.expect_err("it fails");
+    async fn a_program_that_fails_is_reported_with_its_own_words() {
+        let error = program("/bin/sh").run(&["-c", "echo no such node >&2; exit 3"], TIMEOUT).await.expect_err("it fails");
         assert!(error.to_string().ends_with("(exit status: 3): no such node"), "{error}");
-        let error = program("/nowhere/docker").run(&["ps"], PATIENCE).await.expect_err("there is none");
+        let error = program("/nowhere/docker").run(&["ps"], TIMEOUT).await.expect_err("there is none");
         assert_eq!(error.to_string(), "/nowhere/docker cannot be started");
     }
 
     #[test]
-    fn a_program_that_is_not_installed_is_told_with_where_to_get_it() {
+    fn a_program_that_is_not_installed_is_reported_with_where_to_get_it() {
         let error = Program::find("no-such-program-anywhere").expect_err("there is none");
         assert!(error.to_string().contains("is not installed; get it from"), "{error}");
     }

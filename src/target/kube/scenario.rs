@@ -7,7 +7,7 @@ use super::{
     journal::{Debt, Healing},
     kinds::Kind,
     names::Names,
-    probe::told,
+    probe::decided,
     watches::Watches,
     workers::{is_apart, leaves_a_control_plane},
 };
@@ -56,7 +56,7 @@ pub(super) struct Held {
     pub(super) namespaces: BTreeSet<String>,
     /// Objects that are in no namespace: kind and name on the cluster.
     pub(super) objects: BTreeSet<(String, String)>,
-    /// What a namespace that was lent had to tell before, of others of the same names: uids.
+    /// The events that a namespace of `--namespace` already had, about objects of the same names: uids.
     pub(super) events_before: BTreeSet<String>,
     /// What is to be put back, in the order in which it was changed.
     pub(super) disturbed: Vec<(Debt, Healing)>,
@@ -134,8 +134,8 @@ impl Target for Scenario {
             }
             Capability::Nodes(wanted) => schedulable::enough(&self.list("Node", None).await?, *wanted)
                 .map_err(|few| format!("{few}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")),
-            Capability::NetworkPolicies => told(self.cluster.policies().await)?,
-            Capability::DisruptionBudgets => told(self.cluster.budgets().await)?,
+            Capability::NetworkPolicies => decided(self.cluster.policies().await)?,
+            Capability::DisruptionBudgets => decided(self.cluster.budgets().await)?,
             Capability::Partition => self.can_cut().await?,
             Capability::StorageClasses if self.cluster.given.nodes.is_some() => Ok(()),
             Capability::StorageClasses => Err("others use this cluster and its storage classes".into()),
@@ -319,7 +319,7 @@ impl Target for Scenario {
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
         // All nodes that were stopped with it get their power back as well.
-        self.mend_owed(|healing| matches!(healing, Healing::StartNodes { nodes } if nodes.iter().any(|stopped| stopped == node))).await
+        self.repair_pending(|healing| matches!(healing, Healing::StartNodes { nodes } if nodes.iter().any(|stopped| stopped == node))).await
     }
 
     async fn restart_everything(&self) -> Result<(), TargetError> {

@@ -1,4 +1,4 @@
-//! What the API server tells of live objects, kept as it comes: steps look here, so that no look asks the server anew.
+//! A cache of live objects, fed by watches: steps read it, so that no poll asks the API server.
 
 use super::{error::broken, kinds::Kind};
 use crate::{
@@ -19,9 +19,9 @@ use std::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-/// How long a look waits for an API server that does not answer, as one that is started anew.
+/// How long a read waits for an API server that does not answer, as one that is restarted.
 const SILENCE: Duration = Duration::from_secs(90);
-/// How long the server takes at most to tell of what it has just been told.
+/// How long the server takes at most to report a write.
 const ECHO: Duration = Duration::from_secs(20);
 /// As often as the server says no until it is believed: three seconds long.
 const DENIALS: u32 = 6;
@@ -63,7 +63,7 @@ impl Watches {
         self.changes.subscribe()
     }
 
-    /// Ends all watches: whoever looks next begins anew. What is heard of a server without power is nothing, not even its end.
+    /// Ends all watches: the next read starts them again. What is heard of a server without power is nothing, not even its end.
     pub(super) fn forget(&self) {
         *self.lock() = Open::default();
     }
@@ -78,29 +78,29 @@ impl Watches {
         self.read(kind, namespace, |state| state.objects.values().cloned().collect()).await
     }
 
-    /// Waits until the server has told of a write of ours, so that whoever looks afterwards sees it.
+    /// Waits until the server has reported a write of ours, so that later reads see it.
     pub(super) async fn seen(&self, kind: &Kind, namespace: &str, version: Option<&str>) -> Result<(), TargetError> {
         let Some(version) = version.and_then(|version| version.parse::<u64>().ok()) else { return Ok(()) };
         self.echo(kind, namespace, |state| state.version >= version).await
     }
 
-    /// Waits until the server has told that an object is gone, or is another.
+    /// Waits until the server has reported that an object is gone, or is another.
     pub(super) async fn gone(&self, kind: &Kind, namespace: &str, name: &str, uid: &Value) -> Result<(), TargetError> {
         self.echo(kind, namespace, |state| state.objects.get(name).is_none_or(|now| now["metadata"]["uid"] != *uid)).await
     }
 
-    /// Waits until the server has told that an object has begun to end, or more.
+    /// Waits until the server has reported that an object has begun to end, or more.
     pub(super) async fn ending(&self, kind: &Kind, namespace: &str, name: &str, uid: &Value) -> Result<(), TargetError> {
         let is_ending = |now: &Arc<Value>| now["metadata"]["uid"] != *uid || !now["metadata"]["deletionTimestamp"].is_null();
         self.echo(kind, namespace, |state| state.objects.get(name).is_none_or(is_ending)).await
     }
 
-    async fn echo(&self, kind: &Kind, namespace: &str, is_told: impl Fn(&State) -> bool) -> Result<(), TargetError> {
+    async fn echo(&self, kind: &Kind, namespace: &str, has_arrived: impl Fn(&State) -> bool) -> Result<(), TargetError> {
         let key = key(kind, namespace);
-        // What nobody has looked at yet is listed anew when somebody does.
+        // A kind that was not read yet is listed at its first read.
         let Some(mut state) = self.lock().states.get(&key).cloned() else { return Ok(()) };
         let what = format!("the API server to tell of a change of a {}", kind.resource.kind);
-        match at_most(ECHO, &what, state.wait_for(|state| state.fresh && is_told(state))).await {
+        match at_most(ECHO, &what, state.wait_for(|state| state.fresh && has_arrived(state))).await {
             Some(Ok(_)) => Ok(()),
             Some(Err(closed)) => Err(broken(what, closed)),
             None => Err(broken(what, anyhow::anyhow!("it has not within {} s", ECHO.as_secs()))),
@@ -141,7 +141,7 @@ fn key(kind: &Kind, namespace: &str) -> (String, String) {
     (format!("{}/{}", kind.resource.api_version, kind.resource.kind), if kind.namespaced { namespace.to_owned() } else { String::new() })
 }
 
-/// Listens to one kind for good. After a break everything is listed anew: what was missed is then known as well.
+/// Listens to one kind for good. After a break everything is listed again: what was missed is then known as well.
 async fn follow(kind: Kind, namespace: String, state: watch::Sender<State>, changes: watch::Sender<u64>) {
     loop {
         let mut stream = pin!(watcher(kind.api(&namespace), watcher::Config::default()));

@@ -34,7 +34,7 @@ const HEARING: Duration = Duration::from_secs(20);
 /// The outer process is gone.
 const ORPHANED: Signal = Signal::SIGUSR1;
 
-/// What the outer process tells its keeper.
+/// What the outer process passes to its keeper.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Orders {
     /// Where the status lines go.
@@ -62,7 +62,7 @@ pub(super) fn run(orders: &Orders, arguments: &[OsString]) -> ExitCode {
     match keep(orders, arguments, &mut status) {
         Ok(code) => code,
         Err((stage, doing, error)) => {
-            status::tell(&mut status, &Status::failed(stage, doing, &error));
+            status::write_status(&mut status, &Status::failed(stage, doing, &error));
             ExitCode::FAILURE
         }
     }
@@ -107,7 +107,7 @@ fn enter_user_namespace(orders: &Orders, status: &mut File) -> Result<String, Fa
     if getppid() != Pid::from_raw(orders.outer) {
         return Err((Stage::Start, "starting", io::Error::other("the outer process is gone")));
     }
-    status::tell(status, &Status::Unshared);
+    status::write_status(status, &Status::Unshared);
     // Maps are written from outside; the word is the reason why they are small, if they are.
     let mut reason = String::new();
     go.read_to_string(&mut reason).map_err(at(Stage::Start, "reading the outer process's word"))?;
@@ -163,7 +163,7 @@ fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8>
             signal => {
                 asked = true;
                 let node = node::pid_of(node)?;
-                heard(node, signal)?;
+                on_signal(node, signal)?;
                 kill(node, signal)?;
             }
         }
@@ -172,7 +172,7 @@ fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8>
 
 /// Waits until the node has a handler for the signal: the kernel drops what the first process of a PID namespace does not handle, so
 /// that a Ctrl-C while it starts would be lost.
-fn heard(node: Pid, signal: Signal) -> io::Result<()> {
+fn on_signal(node: Pid, signal: Signal) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let status = Path::new("/proc").join(node.to_string()).join("status");
     let limit = Until::within(HEARING).every(Duration::from_millis(5));

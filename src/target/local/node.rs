@@ -44,7 +44,7 @@ const KEEPER: &str = "__keeper";
 /// The hidden first argument of a node.
 pub(super) const WITHIN: &str = "__node";
 
-/// What the keeper tells the node.
+/// What the keeper passes to the node.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(super) struct Orders {
     /// Where the status line goes.
@@ -310,12 +310,12 @@ fn be_node(orders: Orders, arguments: Vec<OsString>, run: fn(Vec<OsString>) -> E
     // This /proc is still the outer one, in which the link has our number there.
     let outside = fs::read_link("/proc/self").ok().and_then(|number| number.to_str()?.parse().ok());
     if let Err((stage, doing, error)) = settle(&orders) {
-        status::tell(&mut status, &Status::failed(stage, doing, &error));
+        status::write_status(&mut status, &Status::failed(stage, doing, &error));
         return ExitCode::FAILURE;
     }
     // dispatch runs once a process.
     let _ = NODE.set(Node { orders, outside });
-    status::tell(&mut status, &Status::Running);
+    status::write_status(&mut status, &Status::Running);
     drop(status);
     run(arguments)
 }

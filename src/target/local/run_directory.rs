@@ -119,7 +119,7 @@ pub(super) fn stale(base: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Whether somebody has the lock of a run directory, or may have it. No lock is made here: one that came into a directory while its own run
+/// Whether a process has the lock of a run directory, or may have it. No lock is made here: one that came into a directory while its own run
 /// removes it would keep it from going.
 fn is_held(path: &Path) -> bool {
     match fs::File::open(path.join("lock")) {
@@ -162,7 +162,7 @@ fn remove(path: &Path) -> io::Result<()> {
     emptied(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// The lock goes last: without it nothing is left that its run would miss, and whoever finds the directory then may remove it as well.
+/// The lock goes last: without it nothing is left that its run would miss, and any run that finds the directory then may remove it as well.
 fn emptied(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;

@@ -1,4 +1,4 @@
-//! The line by which keeper and node tell the outer process how far they have come; it decides nothing.
+//! The line by which keeper and node report to the outer process how far they have come; it decides nothing.
 
 use nix::{
     fcntl::{FcntlArg, FdFlag, OFlag, fcntl},
@@ -90,7 +90,7 @@ impl Inherited {
     }
 }
 
-/// Opens an inherited end anew, closed on exec; `keep` leaves the inherited one open for the process that comes next.
+/// Opens an inherited end again, closed on exec; `keep` leaves the inherited one open for the process that comes next.
 pub(super) fn open_inherited(number: i32, write: bool, keep: bool) -> io::Result<File> {
     let file = File::options().read(!write).write(write).open(format!("/proc/self/fd/{number}"))?;
     if !keep {
@@ -100,7 +100,7 @@ pub(super) fn open_inherited(number: i32, write: bool, keep: bool) -> io::Result
 }
 
 /// Writes one line; an outer process that is gone is no error, its death is noticed elsewhere.
-pub(super) fn tell(to: &mut File, status: &Status) {
+pub(super) fn write_status(to: &mut File, status: &Status) {
     let mut line = serde_json::to_vec(status).unwrap_or_else(|error| format!("{{\"unsayable\":\"{error}\"}}").into_bytes());
     line.push(b'\n');
     if let Err(error) = to.write_all(&line) {
@@ -126,13 +126,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_heard_and_the_end_is_noticed() -> Result<(), io::Error> {
+    fn what_is_reported_is_heard_and_the_end_is_noticed() -> Result<(), io::Error> {
         let pipe = Inherited::written()?;
         let mut writer = open_inherited(pipe.number(), true, true)?;
         let mut reader = pipe.started();
         let failed = Status::failed(Stage::Proc, "mounting", &io::Error::from_raw_os_error(1));
-        tell(&mut writer, &Status::Unshared);
-        tell(&mut writer, &failed);
+        write_status(&mut writer, &Status::Unshared);
+        write_status(&mut writer, &failed);
         drop(writer);
         assert_eq!(hear(&mut reader)?, Some(Status::Unshared));
         assert_eq!(hear(&mut reader)?, Some(failed));

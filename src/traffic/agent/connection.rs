@@ -17,7 +17,7 @@ pub(super) const UNRESOLVED: &str = "its name is not found";
 const UNANSWERED: &str = "no connection within";
 
 /// Whether no server was met at all: a busy machine does that to a healthy one, too.
-pub(in crate::traffic) fn met_nobody(reason: &str) -> bool {
+pub(in crate::traffic) fn connect_failed(reason: &str) -> bool {
     [UNRESOLVED, UNANSWERED].iter().any(|said| reason.contains(said))
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Looks the name up by the pod's resolver, connects, with TLS where the address asks for it, and shakes hands: AUTH, SELECT, INFO
-    /// server. Where Sentinels are named they are asked first, and whoever they name must call itself master.
+    /// server. Where Sentinels are named they are asked first, and the server that they name must call itself master.
     pub(super) async fn open(address: &Address, limits: Limits) -> Result<Self, Lost> {
         match &address.route {
             None => Self::to(address, limits).await,

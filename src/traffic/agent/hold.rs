@@ -1,8 +1,8 @@
-//! A client that asks and does not read, so that its replies stay in the server's memory until it is told to stop.
+//! A client that asks and does not read, so that its replies stay in the server's memory until it is asked to stop.
 
 use super::{
     connection::{Connection, Lost},
-    output::{NobodyListens, Sink},
+    output::{OutputClosed, Sink},
     wire::{Address, Limits, Value, What},
 };
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ pub(super) async fn run(
     limits: Limits,
     sink: &Sink,
     mut stopped: watch::Receiver<bool>,
-) -> Result<(), NobodyListens> {
+) -> Result<(), OutputClosed> {
     let opened = async { Ok::<_, String>((Connection::open(address, limits).await?, Connection::open(address, limits).await?)) };
     let (mut deaf, mut watcher) = match opened.await {
         Ok(pair) => pair,

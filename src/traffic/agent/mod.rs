@@ -18,10 +18,10 @@ pub(crate) mod value;
 pub(crate) mod wire;
 mod writer;
 
-pub(super) use connection::met_nobody;
+pub(super) use connection::connect_failed;
 use connection::{Connection, Lost};
 pub use observe::NOBODYS;
-use output::{NobodyListens, Sink};
+use output::{OutputClosed, Sink};
 use std::{
     collections::HashMap,
     io::BufRead,
@@ -127,7 +127,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
     tasks.shutdown().await;
 }
 
-async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), NobodyListens> {
+async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
     match op {
         Op::Commands { address, commands, limits } => {
             for reply in replies(&address, &commands, limits).await {
@@ -146,8 +146,8 @@ async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool
     sink.say(What::Done).await
 }
 
-/// Waits for tasks side by side; that one of them panicked is told, and the others go on.
-async fn ended(mut tasks: JoinSet<Result<(), NobodyListens>>, who: &str, sink: &Sink) -> Result<(), NobodyListens> {
+/// Waits for tasks side by side; that one of them panicked is reported, and the others go on.
+async fn ended(mut tasks: JoinSet<Result<(), OutputClosed>>, who: &str, sink: &Sink) -> Result<(), OutputClosed> {
     let mut result = Ok(());
     while let Some(ended) = tasks.join_next().await {
         result = result.and(match ended {

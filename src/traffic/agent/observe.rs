@@ -1,11 +1,11 @@
-//! Looks at servers side by side, each on a connection of its own, and tells each time in which one stood alike. Sentinels are listened to
+//! Looks at servers side by side, each on a connection of its own, and reports each period in which one stood alike. Sentinels are listened to
 //! as well.
 
 use super::{
     Clock,
     connection::Connection,
     ended,
-    output::{NobodyListens, Sink},
+    output::{OutputClosed, Sink},
     wire::{Address, Limits, Observed, Server, Standing, Value, What},
 };
 use futures::{FutureExt as _, future::select_ok};
@@ -31,7 +31,7 @@ pub(super) async fn run(
     sink: &Sink,
     clock: Clock,
     stopped: watch::Receiver<bool>,
-) -> Result<(), NobodyListens> {
+) -> Result<(), OutputClosed> {
     let mut looking = JoinSet::new();
     for (number, server) in servers.into_iter().enumerate() {
         let look = || Look { number, server: server.clone(), limits, connection: None, sink: sink.clone(), clock };
@@ -53,7 +53,7 @@ struct Look {
 }
 
 impl Look {
-    async fn until(mut self, mut stopped: watch::Receiver<bool>, every: Duration) -> Result<(), NobodyListens> {
+    async fn until(mut self, mut stopped: watch::Receiver<bool>, every: Duration) -> Result<(), OutputClosed> {
         let mut turns = interval(every);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut known: Option<Observed> = None;
@@ -63,7 +63,7 @@ impl Look {
                 _ = stopped.changed() => break,
             }
             let asked = self.clock.now();
-            // Whoever is frozen or gone would hold up the end.
+            // A server that is frozen or gone would hold up the end.
             let standing = tokio::select! {
                 standing = self.standing() => standing.unwrap_or(Standing::Silent),
                 _ = stopped.changed() => {
@@ -92,8 +92,8 @@ impl Look {
     }
 
     /// Hears what a Sentinel publishes of its own accord, on a connection that does nothing else, until it is stopped. A Sentinel that is
-    /// gone is looked for again and again; what it says meanwhile is not heard.
-    async fn listen(self, mut stopped: watch::Receiver<bool>) -> Result<(), NobodyListens> {
+    /// gone is looked for repeatedly; what it says meanwhile is not heard.
+    async fn listen(self, mut stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
         let Self { number, server, limits, sink, clock, .. } = self;
         let mut turns = interval(AGAIN);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -108,7 +108,7 @@ impl Look {
                             say(channel, message).await?;
                         }
                     }
-                    // It would refuse that again; this one record tells why there is nothing more.
+                    // It would refuse that again; this one record says why there is nothing more.
                     Ok(refusal) => return say(SUBSCRIBE.to_owned(), format!("{refusal:?}")).await,
                     Err(_) => {}
                 }
@@ -135,7 +135,7 @@ impl Look {
     }
 }
 
-/// By its address, or by its name: a pod that was made anew has another address.
+/// By its address, or by its name: a pod that was recreated has another address.
 async fn connect(server: &Server, limits: Limits) -> Option<Connection> {
     let address = &server.address;
     let Some(host) = server.name.clone() else { return Connection::open(address, limits).await.ok() };

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 const BACKLOG: usize = 65_536;
 
 /// The driver has closed its end.
-pub(super) struct NobodyListens;
+pub(super) struct OutputClosed;
 
 /// Where the records of one request go.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl Sink {
         self.records.closed().await;
     }
 
-    pub(super) async fn say(&self, what: What) -> Result<(), NobodyListens> {
-        self.records.send(Record { id: self.id, what }).await.map_err(|_| NobodyListens)
+    pub(super) async fn say(&self, what: What) -> Result<(), OutputClosed> {
+        self.records.send(Record { id: self.id, what }).await.map_err(|_| OutputClosed)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     connection::{Connection, is_unavailable},
-    output::{NobodyListens, Sink},
+    output::{OutputClosed, Sink},
     wire::{Address, Content, EntryId, Found, Group, Limits, There, Value, Wanted, What},
 };
 use crate::wait::{Look, TimedOut, Until};
@@ -16,7 +16,7 @@ const PAGE: &str = "500";
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// Says what is at each key; a key that cannot be read makes the whole reading fail.
-pub(super) async fn run(address: Address, databases: Vec<Wanted>, limits: Limits, sink: &Sink) -> Result<(), NobodyListens> {
+pub(super) async fn run(address: Address, databases: Vec<Wanted>, limits: Limits, sink: &Sink) -> Result<(), OutputClosed> {
     for wanted in databases {
         let address = Address { db: wanted.db, ..address.clone() };
         let connection = match reach(&address, limits).await {
@@ -44,7 +44,7 @@ async fn reach(address: &Address, limits: Limits) -> Result<Connection, TimedOut
 }
 
 /// The error is why there is no answer; the whole reading is then worth nothing.
-async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Result<Result<(), NobodyListens>, String> {
+async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Result<Result<(), OutputClosed>, String> {
     let mut keys = wanted.keys;
     keys.extend(unlisted(&mut connection, &keys, &wanted.matching).await?);
     for keys in keys.chunks(BATCH) {
@@ -118,13 +118,13 @@ fn string(value: Option<Value>) -> Result<There, String> {
 async fn stream(connection: &mut Connection, key: &str) -> Result<There, String> {
     let entries = pages(connection, &["XRANGE", key], &["COUNT", PAGE], content).await?;
     let mut groups = Vec::new();
-    for told in array(connection, &["XINFO", "GROUPS", key]).await? {
+    for entry_reply in array(connection, &["XINFO", "GROUPS", key]).await? {
         let field = |name: &str| {
-            let fields = told.array()?;
+            let fields = entry_reply.array()?;
             fields.chunks(2).find(|pair| pair[0].text().as_deref() == Some(name))?.get(1)?.text()
         };
         let (Some(name), Some(last)) = (field("name"), field("last-delivered-id")) else {
-            return Err(unread(&["XINFO", "GROUPS", key], &told));
+            return Err(unread(&["XINFO", "GROUPS", key], &entry_reply));
         };
         let last_delivered = last.parse().map_err(|error| format!("{error}"))?;
         let pending = pages(connection, &["XPENDING", key, &name], &[PAGE], |_| ()).await?;

@@ -102,7 +102,7 @@ fn refusal(error: &io::Error, name: &str) -> String {
         };
     };
     match cause {
-        // The second where an authority was made anew under the same name.
+        // The second where an authority was recreated under the same name.
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             format!("{DISTRUSTED} of the authority that is trusted")
         }

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_tells_its_number_to_whoever_knows_the_seed() {
+    fn a_value_shows_its_number_to_whoever_knows_the_seed() {
         let value = String::from_utf8(value(r#"{"token":"{}"}"#, 7, 42, 0)).expect("text");
         assert_eq!(number_in(&value, 7), Some(42));
         assert_eq!(number_in(&value, 8), None);

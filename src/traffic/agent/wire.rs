@@ -39,7 +39,7 @@ pub(crate) enum Op {
     ReadBack { address: Address, databases: Vec<Wanted>, limits: Limits },
     /// Asks for replies and reads none: `held`, then `done` once stopped.
     Hold { address: Address, bytes: u64, limits: Limits },
-    /// Looks at several servers again and again until stopped: an `observed` for each time that one stood alike, a `published` for each word
+    /// Looks at several servers repeatedly until stopped: an `observed` for each time that one stood alike, a `published` for each word
     /// of a Sentinel, `done`.
     Observe { servers: Vec<Server>, every_ms: u64, limits: Limits },
     /// One HTTP/1.1 request: `http`, `done`.
@@ -344,7 +344,7 @@ pub(crate) enum There {
     Other { of_type: String },
 }
 
-/// A consumer group as Redis tells it.
+/// A consumer group as Redis reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Group {
     pub(crate) name: String,

@@ -1,11 +1,11 @@
 //! Carries out a workload: writers side by side, each with its own keys, until stopped or counted out. A writer takes its places in turn,
-//! sends one write at a time, and tells the fate of each before the next.
+//! sends one write at a time, and reports the fate of each before the next.
 
 use super::{
     Clock, answer_of,
     connection::Connection,
     ended,
-    output::{NobodyListens, Sink},
+    output::{OutputClosed, Sink},
     read_back::entry_id,
     value,
     wire::{Address, Answer, Content, EntryId, Fate, Place, Value, What, WriteKind, WritePlan, Written},
@@ -33,7 +33,7 @@ const BREATH: Duration = Duration::from_millis(5);
 const DEEP_BREATH: Duration = Duration::from_millis(50);
 
 /// Runs the plan; returns when every writer has ended and every record has been said.
-pub(super) async fn run(plan: WritePlan, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), NobodyListens> {
+pub(super) async fn run(plan: WritePlan, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
     // A key belongs to one writer, so that the order of its writes is the order of their answers.
     let writers = plan.keys.map_or(u64::from(plan.writers), |keys| keys.min(u64::from(plan.writers))).max(1);
     let plan = Arc::new(plan);
@@ -89,7 +89,7 @@ impl Writer {
         Self { plan, number, writers, sink, clock, connections, numbers, streams, breath, pace }
     }
 
-    async fn run(mut self, mut stopped: watch::Receiver<bool>) -> Result<(), NobodyListens> {
+    async fn run(mut self, mut stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
         let plan = Arc::clone(&self.plan);
         let places = u64::try_from(plan.places.len()).unwrap_or(u64::MAX).max(1);
         for step in 0.. {
@@ -114,8 +114,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Sends one write and tells its fate; whether it was acknowledged.
-    async fn write(&mut self, write: u64, place: &Place, round: u64) -> Result<bool, NobodyListens> {
+    /// Sends one write and reports its fate; whether it was acknowledged.
+    async fn write(&mut self, write: u64, place: &Place, round: u64) -> Result<bool, OutputClosed> {
         let to_stream = self.plan.streams && (!self.plan.strings || round % 2 == 1);
         let key = self.key(place, round, to_stream);
         let next = self.next(write, place.db, &key, to_stream);
@@ -193,8 +193,8 @@ impl Writer {
         }
     }
 
-    /// Sends a command over the writer's connection to the database, which is made anew where there is none or it has ended.
-    async fn send(&mut self, db: u32, args: &[Vec<u8>]) -> Result<(Answer, Option<u64>), NobodyListens> {
+    /// Sends a command over the writer's connection to the database, which is recreated where there is none or it has ended.
+    async fn send(&mut self, db: u32, args: &[Vec<u8>]) -> Result<(Answer, Option<u64>), OutputClosed> {
         let mut open = self.connections.remove(&db);
         if open.as_mut().is_some_and(|(connection, _)| connection.is_stale()) {
             open = None;

@@ -36,7 +36,7 @@ fn compared(before: &Verdict, after: &Verdict) -> Changes {
 #[case::lost(Fate::Keeps, Fate::Loses, Turn::Worse, Exit::Violated)]
 #[case::waits(Fate::Keeps, Fate::Waits, Turn::Worse, Exit::Violated)]
 #[case::dead(Fate::Loses, Fate::NeverStarts, Turn::Worse, Exit::Violated)]
-#[case::mended(Fate::Loses, Fate::Keeps, Turn::Better, Exit::Conformant)]
+#[case::repaired(Fate::Loses, Fate::Keeps, Turn::Better, Exit::Conformant)]
 #[case::as_bad(Fate::Loses, Fate::Loses, Turn::AsBad, Exit::Conformant)]
 #[case::no_longer_known(Fate::Keeps, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
 #[case::never_known(Fate::NotTried, Fate::NotTried, Turn::Unknown, Exit::Undecided)]
@@ -51,7 +51,7 @@ fn a_fate_turns(#[case] before: Fate, #[case] after: Fate, #[case] turn: Turn, #
 #[rstest]
 #[case::violated(Outcome::Passed, failed(), Exit::Violated)]
 #[case::violated_before(failed(), failed(), Exit::Conformant)]
-#[case::mended(failed(), Outcome::Passed, Exit::Conformant)]
+#[case::repaired(failed(), Outcome::Passed, Exit::Conformant)]
 #[case::left_out(Outcome::Passed, Outcome::Skipped { reason: "left out".into() }, Exit::Undecided)]
 fn a_promise_turns(#[case] before: Outcome, #[case] after: Outcome, #[case] exit: Exit) {
     assert_eq!(compared(&promise(before), &promise(after)).exit(false).exit, exit);

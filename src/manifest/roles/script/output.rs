@@ -3,7 +3,7 @@
 use super::{CLOSE, OPEN, Parts, Reader, Word, unknown};
 use crate::manifest::Place;
 
-/// Whether a command of this name prints what can be told from its words, its input and its files.
+/// Whether a command of this name prints what follows from its words, its input and its files.
 pub(super) fn prints(name: &str) -> bool {
     matches!(name, "echo" | "printf" | "cat" | "tr" | "sed" | "envsubst" | "tee" | "cp" | "mv" | "install")
 }
@@ -146,7 +146,7 @@ fn echoed(words: &[&str]) -> String {
     if words[..options].iter().any(|option| option.contains('n')) { text } else { text + "\n" }
 }
 
-/// What `printf` prints: its format again and again until no word is left.
+/// What `printf` prints: its format repeatedly until no word is left.
 fn formatted(words: &[&str]) -> String {
     let Some((format, values)) = words.split_first() else { return String::new() };
     let mut values = values.iter();

@@ -71,7 +71,7 @@ fn what_is_written_is_found_again_with_its_lines() {
 }
 
 #[test]
-fn what_nothing_holds_is_told() {
+fn what_nothing_holds_is_reported() {
     assert_eq!(read("exec /opt/start.sh x", false).1, ["/opt/start.sh"]);
     assert_eq!(read("exec \"$CLUSTER\" x", false).1, ["$CLUSTER"]);
     assert!(read("/usr/local/bin/docker-entrypoint.sh redis-server a; /opt/bin/redis-server b", false).1.is_empty());

@@ -1,4 +1,4 @@
-//! What a program of this machine needs to run: its loader and its libraries, as `ldd` tells them.
+//! What a program of this machine needs to run: its loader and its libraries, as `ldd` lists them.
 
 use super::{ArchiveError, elf::Elf};
 use std::{
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_program_is_told_with_its_path() {
+    fn what_is_no_program_is_reported_with_its_path() {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         std::fs::write(file.path(), "hello").expect("written");
         let error = form(file.path()).expect_err("no program").to_string();

@@ -71,13 +71,14 @@ impl Program {
     /// # Errors
     /// When it cannot be read any more, or is not what it was.
     pub(super) fn content(&self) -> io::Result<impl Read> {
-        let told = |error: io::Error| io::Error::new(error.kind(), format!("the program {} cannot be read: {error}", self.path.display()));
-        let mut file = File::open(&self.path).map_err(told)?;
-        if file.metadata().map_err(told)?.len() != self.whole {
+        let with_path =
+            |error: io::Error| io::Error::new(error.kind(), format!("the program {} cannot be read: {error}", self.path.display()));
+        let mut file = File::open(&self.path).map_err(with_path)?;
+        if file.metadata().map_err(with_path)?.len() != self.whole {
             return Err(io::Error::other(format!("the program {} changed while it was read; try again", self.path.display())));
         }
         let replaced = self.head.len() as u64;
-        file.seek(SeekFrom::Start(replaced)).map_err(told)?;
+        file.seek(SeekFrom::Start(replaced)).map_err(with_path)?;
         Ok(io::Cursor::new(self.head.clone()).chain(file.take(self.length - replaced)))
     }
 }

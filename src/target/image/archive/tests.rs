@@ -204,7 +204,12 @@ fn a_script_needs_tools_that_run_it(mut scene: Scene) {
 #[case::program("/no/such/program", None, "/no/such/program cannot be read")]
 #[case::no_file("/", None, "/ cannot be read")]
 #[case::tools("sh", Some("/no/such/busybox"), "/no/such/busybox cannot be read")]
-fn what_cannot_be_read_is_told_with_its_path(mut scene: Scene, #[case] program: &str, #[case] tools: Option<&str>, #[case] expected: &str) {
+fn what_cannot_be_read_is_reported_with_its_path(
+    mut scene: Scene,
+    #[case] program: &str,
+    #[case] tools: Option<&str>,
+    #[case] expected: &str,
+) {
     let program = which::which(program).unwrap_or_else(|_| program.into());
     scene.image.programs = BTreeMap::from([("app".into(), program)]);
     let file = scene.folder.path().join("app.tar");
@@ -214,7 +219,7 @@ fn what_cannot_be_read_is_told_with_its_path(mut scene: Scene, #[case] program: 
 }
 
 #[rstest]
-fn an_archive_that_cannot_be_written_is_told_with_its_path(scene: Scene) {
+fn an_archive_that_cannot_be_written_is_reported_with_its_path(scene: Scene) {
     let error = write(&scene.image, "app", None, Path::new("/proc/app.tar")).expect_err("no file can be made there");
     assert!(error.to_string().contains("/proc/app.tar cannot be written"), "{error}");
 }

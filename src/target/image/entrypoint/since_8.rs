@@ -19,7 +19,7 @@ const WRITE: u32 = 2;
 const ENTER: u32 = 1;
 const REMEDY: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 
-/// Gives the server's files to `redis` where it could not use them, and tells whether the server is to become `redis`.
+/// Gives the server's files to `redis` where it could not use them, and returns whether the server is to become `redis`.
 pub(super) fn prepare(arguments: &[OsString]) -> io::Result<bool> {
     let Some((program, rest)) = arguments.split_first() else { return Ok(false) };
     let Some(sentinel) = starts_sentinel(Path::new(program), rest) else { return Ok(false) };

@@ -19,7 +19,7 @@ pub(super) enum Field {
     Expression,
     /// A text in which host names of Services are rewritten.
     Text,
-    /// The same, and nobody is told what it says.
+    /// The same, and its value is not reported.
     Secret,
     /// The same, as base64.
     Base64,

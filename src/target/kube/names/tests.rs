@@ -224,7 +224,7 @@ fn any_text_comes_back_as_it_was() {
 }
 
 #[test]
-fn each_rewritten_place_is_told_but_for_those_of_secrets() {
+fn each_rewritten_place_is_reported_but_for_those_of_secrets() {
     let names = names();
     let deployment = with(
         object("Deployment", "mcp", "server"),

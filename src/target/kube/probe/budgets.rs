@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_is_carried_out_where_it_keeps_the_pod_and_another_refusal_tells_nothing() {
+    fn a_budget_is_carried_out_where_it_keeps_the_pod_and_another_refusal_shows_nothing() {
         let refusal = |cause: Value| {
             let status = json!({ "status": "Failure", "code": 429, "reason": "TooManyRequests", "details": { "causes": [cause] } });
             kube::Error::Api(Box::new(serde_json::from_value(status).expect("a status")))

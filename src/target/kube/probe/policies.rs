@@ -22,7 +22,7 @@ use std::{
 
 /// A policy has its effect within a second or a few, if it ever has.
 const EFFECT: Duration = Duration::from_secs(20);
-/// So many visits in a row tell how it is: one may fail by chance.
+/// So many visits in a row decide: one may fail by chance.
 const STEADY: usize = 3;
 /// Each look reads a log by the API server.
 const EVERY: Duration = Duration::from_millis(500);
@@ -106,7 +106,7 @@ mod tests {
     #[case::open("not greeted: connection refused\ngreeted\ngreeted\ngreeted\n", Some(true))]
     #[case::one_was_lost("greeted\ngreeted\nnot greeted: timed out\n", None)]
     #[case::closed("greeted\nnot greeted: timed out\nnot greeted: timed out\nnot greeted: timed out\n", Some(false))]
-    fn the_last_visits_tell_when_they_agree(#[case] log: &str, #[case] greeted: Option<bool>) {
+    fn the_last_visits_show_when_they_agree(#[case] log: &str, #[case] greeted: Option<bool>) {
         assert_eq!(steady(log), greeted);
     }
 }

@@ -12,7 +12,7 @@ use crate::{
             cluster::{Given, Source},
             journal::{Debt, Healing, Journal},
             nodes::Nodes,
-            program::{PATIENCE, Program},
+            program::{Program, TIMEOUT},
         },
     },
 };
@@ -61,7 +61,7 @@ struct Tool {
     kubeconfig: &'static str,
     load: &'static str,
     delete: &'static str,
-    /// Which containers are a cluster's nodes: the label that has the cluster's name, and what tells them from others beside them.
+    /// Which containers are a cluster's nodes: the label that has the cluster's name, and what distinguishes them from others beside them.
     nodes: [&'static str; 2],
 }
 
@@ -149,15 +149,15 @@ impl Made {
         Ok(())
     }
 
-    /// Whether every node has this very image under that full name: to bring one takes ten seconds. Whoever cannot tell is taken not to have it.
+    /// Whether every node has this very image under that full name: to bring one takes ten seconds. A node that does not answer is taken not to have it.
     async fn has(&self, name: &str, id: &str) -> bool {
         let [label, others] = self.tool.nodes;
         let cluster = format!("{label}={}", self.name);
-        let nodes = self.docker.run(&["ps", "--format", "{{.Names}}", "--filter", &cluster, "--filter", others], PATIENCE).await;
+        let nodes = self.docker.run(&["ps", "--format", "{{.Names}}", "--filter", &cluster, "--filter", others], TIMEOUT).await;
         let nodes = nodes.unwrap_or_default();
         let filter = format!("name=={name}");
         let manifests =
-            nodes.lines().map(|node| async { self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], PATIENCE).await });
+            nodes.lines().map(|node| async { self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], TIMEOUT).await });
         let manifests = join_all(manifests).await;
         !manifests.is_empty() && manifests.iter().all(|manifest| manifest.as_ref().is_ok_and(|manifest| manifest.contains(id)))
     }
@@ -185,7 +185,7 @@ impl Made {
 
     /// Saves an image of Docker for this machine's platform. With the containerd store, its index also names platforms that are not here.
     async fn save(&self, image: &str, archive: &str) -> anyhow::Result<()> {
-        let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], PATIENCE).await?;
+        let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT).await?;
         // Docker before 28 lacks the flag.
         if let Err(error) = self.docker.run(&["save", "--platform", platform.trim(), "--output", archive, image], LOAD).await {
             tracing::debug!("the image is saved with all platforms: {error:#}");
@@ -197,11 +197,11 @@ impl Made {
     /// Sees to it that this machine's Docker has an image, and gives its id.
     async fn in_docker(&self, image: &str) -> anyhow::Result<String> {
         let inspect = ["image", "inspect", "--format", "{{.Id}}", image];
-        if let Ok(id) = self.docker.run(&inspect, PATIENCE).await {
+        if let Ok(id) = self.docker.run(&inspect, TIMEOUT).await {
             return Ok(id);
         }
         self.docker.run(&["pull", "--quiet", image], PULL).await?;
-        self.docker.run(&inspect, PATIENCE).await
+        self.docker.run(&inspect, TIMEOUT).await
     }
 
     async fn delete(&self) -> anyhow::Result<()> {
@@ -217,7 +217,7 @@ impl Made {
 #[async_trait]
 impl Source for Made {
     async fn get(&self, journal: &Journal) -> anyhow::Result<Given> {
-        let asked = self.docker.run(&["version", "--format", "{{.Server.Version}}"], PATIENCE).await;
+        let asked = self.docker.run(&["version", "--format", "{{.Server.Version}}"], TIMEOUT).await;
         asked.context("Docker does not answer; start it")?;
         let there = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
         let kubeconfig = self.kubeconfig();

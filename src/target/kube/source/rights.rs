@@ -1,4 +1,4 @@
-//! The rights that a run needs on a cluster that is somebody's, and which of them the user lacks.
+//! The rights that a run needs on an existing cluster, and which of them the user lacks.
 
 use anyhow::Context as _;
 use k8s_openapi::api::authorization::v1::{
@@ -60,7 +60,7 @@ fn each(rules: &'static [Rule]) -> impl Iterator<Item = Right> {
 /// know all rules of the user.
 ///
 /// # Errors
-/// Some are lacking, each is named; or the cluster does not tell.
+/// Some are lacking, each is named; or the cluster does not answer.
 pub(super) async fn check(client: &Client, lent: Option<&str>) -> anyhow::Result<()> {
     let (own, role) = match lent {
         Some(_) => (&[][..], "docs/namespace-role.yaml"),

@@ -160,7 +160,7 @@ async fn control(cluster: Arc<Cluster>) {
         changes.mark_unchanged();
         let again = {
             let _all_or_nothing = cluster.gate.read().await;
-            controllers::look(&cluster.store, &cluster.options, &cluster.nodes)
+            controllers::reconcile(&cluster.store, &cluster.options, &cluster.nodes)
         };
         let due = async {
             match again {
@@ -238,7 +238,7 @@ async fn host(cluster: Arc<Cluster>) {
         changes.mark_unchanged();
         {
             let _all_or_nothing = cluster.gate.read().await;
-            cluster.kubelets.look(&cluster);
+            cluster.kubelets.reconcile(&cluster);
         }
         if changes.changed().await.is_err() {
             return;

@@ -1,4 +1,4 @@
-//! The controllers of one cluster: pure looks at the store that move it towards what was asked for.
+//! The controllers of one cluster: pure functions that reconcile the store towards what was asked for.
 
 mod claims;
 mod daemon_set;
@@ -36,7 +36,7 @@ impl<'a> Context<'a> {
     }
 
     /// Asks for another look after so long, even if nothing changes.
-    fn look_again(&self, after: Duration) {
+    fn requeue_after(&self, after: Duration) {
         let after = after.max(Duration::from_millis(1));
         self.wake.set(Some(self.wake.get().map_or(after, |wake| wake.min(after))));
     }
@@ -52,25 +52,25 @@ type Look = fn(&Context<'_>, &Value);
 
 /// Those that look at the objects of one kind, one by one.
 const WORKLOADS: [(&str, Look); 5] = [
-    ("Deployment", deployment::look),
-    ("ReplicaSet", replica_set::look),
-    ("StatefulSet", stateful_set::look),
-    ("DaemonSet", daemon_set::look),
-    ("Job", job::look),
+    ("Deployment", deployment::reconcile),
+    ("ReplicaSet", replica_set::reconcile),
+    ("StatefulSet", stateful_set::reconcile),
+    ("DaemonSet", daemon_set::reconcile),
+    ("Job", job::reconcile),
 ];
 
 /// Every controller looks once; the answer is when to look again though nothing changes.
-pub(super) fn look(store: &Store, options: &LocalOptions, nodes: &Nodes) -> Option<Duration> {
+pub(super) fn reconcile(store: &Store, options: &LocalOptions, nodes: &Nodes) -> Option<Duration> {
     let context = &Context::new(store, options, nodes);
-    nodes::look(context);
-    garbage::look(context);
+    nodes::reconcile(context);
+    garbage::reconcile(context);
     for (kind, controller) in WORKLOADS {
         let objects = context.store.list(kind, None);
         for object in objects.iter().filter(|object| !json::has(object, "/metadata/deletionTimestamp")) {
             controller(context, object);
         }
     }
-    for controller in [disruption::look, scheduler::look, claims::look, endpoints::look] {
+    for controller in [disruption::reconcile, scheduler::reconcile, claims::reconcile, endpoints::reconcile] {
         controller(context);
     }
     context.wake.get()

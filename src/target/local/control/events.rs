@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// At most so many are kept; the oldest go first.
 const MOST: usize = 2000;
 
-/// Whether an event tells of the usual or of trouble.
+/// Whether an event is `Normal` or a `Warning`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
     /// `Normal`.
@@ -21,11 +21,11 @@ pub(super) enum Level {
 }
 
 /// Writes an event about `object`, said by `source`.
-pub(super) fn tell(store: &Store, object: &Value, level: Level, reason: &str, message: &str, source: &str) {
+pub(super) fn record_event(store: &Store, object: &Value, level: Level, reason: &str, message: &str, source: &str) {
     let level = if level == Level::Normal { "Normal" } else { "Warning" };
     let namespace = namespace(object);
     let events = store.list("Event", Some(namespace));
-    if let Some(event) = events.iter().find(|event| says(event, object, reason, message)) {
+    if let Some(event) = events.iter().find(|event| is_same_event(event, object, reason, message)) {
         store.update(&json::key(event), |event| {
             event["count"] = json!(json::number(event, "/count").unwrap_or(1) + 1);
             event["lastTimestamp"] = clock::now();
@@ -52,19 +52,19 @@ pub(super) fn tell(store: &Store, object: &Value, level: Level, reason: &str, me
     drop(store.create(event));
 }
 
-/// As [`tell`], but only if the same was not said yet: for what a controller sees again at each look.
-pub(super) fn tell_once(store: &Store, object: &Value, level: Level, reason: &str, message: &str, source: &str) {
-    if !store.list("Event", Some(namespace(object))).iter().any(|event| says(event, object, reason, message)) {
-        tell(store, object, level, reason, message, source);
+/// As [`record_event`], but only if the same was not said yet: for what a controller sees in each round.
+pub(super) fn record_event_once(store: &Store, object: &Value, level: Level, reason: &str, message: &str, source: &str) {
+    if !store.list("Event", Some(namespace(object))).iter().any(|event| is_same_event(event, object, reason, message)) {
+        record_event(store, object, level, reason, message, source);
     }
 }
 
-/// Where an object is told of: in `default` if it has no namespace.
+/// The namespace of an object's events: in `default` if it has no namespace.
 fn namespace(object: &Value) -> &str {
     Some(text(object, "/metadata/namespace")).filter(|namespace| !namespace.is_empty()).unwrap_or("default")
 }
 
-fn says(event: &Value, object: &Value, reason: &str, message: &str) -> bool {
+fn is_same_event(event: &Value, object: &Value, reason: &str, message: &str) -> bool {
     event["involvedObject"]["uid"] == object["metadata"]["uid"] && event["reason"] == reason && event["message"] == message
 }
 
@@ -76,22 +76,22 @@ mod tests {
     fn what_repeats_is_counted() {
         let store = Store::new();
         let pod = json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
-        tell(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
-        tell(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
-        tell_once(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
+        record_event(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
+        record_event(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
+        record_event_once(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
         let events = store.list("Event", Some("n"));
         assert_eq!((events.len(), &events[0]["count"]), (1, &json!(2)));
     }
 
     #[test]
-    fn events_about_an_object_are_listed_in_the_order_in_which_they_were_told() {
+    fn events_about_an_object_are_listed_in_the_order_in_which_they_were_reported() {
         let store = Store::new();
         let pod = json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
         let reasons = ["Scheduled", "Pulled", "Created", "Started", "Killing"];
         for reason in reasons {
-            tell(&store, &pod, Level::Normal, reason, "", "kubelet");
+            record_event(&store, &pod, Level::Normal, reason, "", "kubelet");
         }
-        let told: Vec<String> = store.list("Event", Some("n")).iter().map(|event| text(event, "/reason").to_owned()).collect();
-        assert_eq!(told, reasons);
+        let reasons: Vec<String> = store.list("Event", Some("n")).iter().map(|event| text(event, "/reason").to_owned()).collect();
+        assert_eq!(reasons, reasons);
     }
 }

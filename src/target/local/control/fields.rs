@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_told_with_its_line() {
+    fn a_field_is_reported_with_its_line() {
         let mut object = pod(&json!({ "containers": [{ "name": "a", "securityContext": { "privileged": true } }] }));
         let line = Place { line: 7, ..Place::default() };
         object.places.insert("/spec/containers/0/securityContext".to_owned(), line);

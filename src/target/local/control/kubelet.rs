@@ -58,7 +58,7 @@ impl Kubelets {
     }
 
     /// Starts workers for pods that have none; forgets those that are done.
-    pub(super) fn look(&self, cluster: &Arc<Cluster>) {
+    pub(super) fn reconcile(&self, cluster: &Arc<Cluster>) {
         let pods = cluster.store.list("Pod", None);
         let mut tracked = self.lock();
         tracked.retain(|uid, pod| pod.is_alive() || pods.iter().any(|pod| text(pod, "/metadata/uid") == uid));
@@ -93,7 +93,7 @@ impl Kubelets {
         Self::power_off(&all).await;
         let workers: Vec<JoinHandle<()>> = std::mem::take(&mut *self.lock()).into_values().map(|pod| pod.worker).collect();
         for worker in workers {
-            // A worker that panicked has told so already.
+            // A worker that panicked has reported that already.
             drop(worker.await);
         }
     }

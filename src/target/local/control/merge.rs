@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-/// By which fields the entries of a list are told apart; other lists are replaced as a whole.
+/// By which fields the entries of a list are distinguished; other lists are replaced as a whole.
 const KEYS: &[(&str, &[&str])] = &[
     ("containers", &["name"]),
     ("initContainers", &["name"]),
@@ -56,7 +56,7 @@ fn entries(name: &str, live: Option<&Vec<Value>>, before: Option<&Vec<Value>>, n
     let mut merged: Vec<Value> =
         now.iter().map(|entry| node("", find(live, entry).as_ref(), find(before, entry).as_ref(), entry)).collect();
     for entry in live.into_iter().flatten() {
-        // What somebody else put there stays.
+        // What another manager put there stays.
         if !now.iter().any(|other| same(other, entry)) && find(before, entry).is_none() {
             merged.push(entry.clone());
         }

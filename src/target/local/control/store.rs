@@ -1,4 +1,4 @@
-//! The objects of one cluster as an API server keeps them: versions, UIDs, generations and a counter that wakes whoever waits.
+//! The objects of one cluster as an API server keeps them: versions, UIDs, generations and a counter that wakes the waiting tasks.
 
 use super::{
     clock,
@@ -59,7 +59,7 @@ impl Store {
         self.state_changes.subscribe()
     }
 
-    /// Wakes whoever waits though no object changed: time came, or a node's state.
+    /// Wakes the waiting tasks though no object changed: time came, or a node's state.
     pub(super) fn nudge(&self) {
         self.changes.send_modify(|_| {});
         self.state_changes.send_modify(|_| {});

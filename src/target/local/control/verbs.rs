@@ -18,7 +18,7 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     target::{
         Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Process, RESTARTS, Target,
-        TargetError, Unsupported, Volume, capacity, hopeless, image::CLIENT_IMAGE, schedulable,
+        TargetError, Unsupported, Volume, capacity, image::CLIENT_IMAGE, permanent_obstacle, schedulable,
     },
     wait::{Look, Until},
 };
@@ -237,7 +237,7 @@ impl Target for LocalTarget {
         Ok(())
     }
 
-    /// Stops everything at once, keeps only volumes, and starts again: pods are made anew by their controllers (with new UIDs and
+    /// Stops everything at once, keeps only volumes, and starts again: pods are recreated by their controllers (with new UIDs and
     /// addresses, as when a cluster is shut down and set up again on its disks), pods without a controller are applied again. What
     /// claims hold stays, `emptyDir` does not. Client pods are not touched.
     async fn restart_everything(&self) -> Result<(), TargetError> {
@@ -292,7 +292,7 @@ impl Target for LocalTarget {
             .on(store.state_changes())
             .met("the client pod to be ready", || async {
                 let pod = self.live(&key)?;
-                if let Some(obstacle) = hopeless(&pod, &container.container, RESTARTS) {
+                if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
                     return Err(TargetError::broken("starting the client pod", io::Error::other(obstacle.words)));
                 }
                 Ok(if pods::is_ready(&pod) {

@@ -49,7 +49,7 @@ fn make_base() -> Result<Cgroup, String> {
             at = parent.parent();
         }
     }
-    // The nearest is the one that somebody could give us.
+    // The nearest is the one that may be delegated to us.
     let why = refused.into_iter().next().unwrap_or_else(|| "no control group with the memory controller is mounted".into());
     Err(format!("{why}. Run as root, or where systemd delegates groups: systemd-run --user --scope"))
 }

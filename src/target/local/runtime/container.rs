@@ -38,8 +38,8 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 /// Becomes a container. Standard output is where a refusal goes, standard error is the container's log.
 pub(in crate::target::local) fn init(plan: &str) -> ExitCode {
     match start(Path::new(plan)) {
-        Ok((mut answer, refusal)) => tell(&mut answer, &refusal),
-        Err(error) => tell(&mut io::stdout(), &StartError::from(error)),
+        Ok((mut answer, refusal)) => report_refusal(&mut answer, &refusal),
+        Err(error) => report_refusal(&mut io::stdout(), &StartError::from(error)),
     }
 }
 
@@ -51,7 +51,7 @@ pub(in crate::target::local) fn exec(joining: &str) -> ExitCode {
         Ok((joining, answer))
     };
     match read() {
-        Ok((joining, mut answer)) => tell(&mut answer, &join(&joining)),
+        Ok((joining, mut answer)) => report_refusal(&mut answer, &join(&joining)),
         Err(error) => {
             eprintln!("redis-conformance: cannot join the container: {error}");
             ExitCode::from(128)
@@ -60,7 +60,7 @@ pub(in crate::target::local) fn exec(joining: &str) -> ExitCode {
 }
 
 /// Writes down why the command does not run, and gives the exit code that says so.
-fn tell(to: &mut impl Write, refusal: &StartError) -> ExitCode {
+fn report_refusal(to: &mut impl Write, refusal: &StartError) -> ExitCode {
     // If nobody listens, the exit code still says it.
     if let Ok(line) = serde_json::to_string(refusal) {
         let _ = to.write_all(line.as_bytes());
@@ -71,7 +71,7 @@ fn tell(to: &mut impl Write, refusal: &StartError) -> ExitCode {
 
 fn start(plan: &Path) -> io::Result<(File, StartError)> {
     let plan: Plan = serde_json::from_slice(&fs::read(plan)?)?;
-    // What is made here is seen in the container, whoever it was that started us.
+    // What is made here is seen in the container, whichever user started us.
     umask(Mode::from_bits_truncate(0o022));
     let answer = dup(io::stdout())?;
     fcntl(&answer, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;

@@ -96,7 +96,7 @@ impl Running {
                 fs::write(&to, serde_json::to_vec(&joining)?)?;
                 setns(File::open(format!("/proc/{pid}/ns/cgroup"))?, CloneFlags::CLONE_NEWCGROUP)?;
                 setns(File::open(format!("/proc/{pid}/ns/pid"))?, CloneFlags::CLONE_NEWPID)?;
-                // When whoever asked is gone, nobody waits for it any more.
+                // If the caller is gone, nothing waits for it any more.
                 Command::new("/proc/self/exe")
                     .arg(container::EXEC)
                     .arg(to)

@@ -1,4 +1,4 @@
-//! Links, addresses and routes by rtnetlink: every pod has a routed pair of its own, and neighbours are told, never asked for.
+//! Links, addresses and routes by rtnetlink: every pod has a routed pair of its own, and neighbours are static.
 //!
 //! There is no bridge and no ARP between them: an ask that is sent before the other end is up would be repeated only after a second.
 
@@ -55,7 +55,7 @@ pub(super) async fn loopback(handle: &Handle, addresses: &[Ipv4Addr], range: Opt
     Ok(())
 }
 
-/// Where the range leads as far as no pod has the address: to a link on which nobody answers, so that whoever connects hears after a
+/// Where the range leads as far as no pod has the address: to a link on which nobody answers, so that a client that connects hears after a
 /// second that there is no such host.
 ///
 /// Without a route the refusal would come while `connect` is still at work. Linux then goes on connecting and calls the socket ready at

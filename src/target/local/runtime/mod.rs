@@ -60,7 +60,7 @@ pub struct Names {
     pub aliases: BTreeMap<String, String>,
 }
 
-/// What a container's file system begins with. Its process finds it made, and is told only whether it is read-only.
+/// What a container's file system begins with. Its process finds it made, and learns only whether it is read-only.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Root {
     /// Programs put into `/usr/local/bin`, name → path on this machine.

@@ -1,4 +1,4 @@
-//! What the node tells the processes of a container, in files of the container's directory.
+//! What the node passes to the processes of a container, in files of the container's directory.
 
 use super::{ContainerSpec, Mount};
 use serde::{Deserialize, Serialize};

@@ -27,7 +27,7 @@ pub enum Direction {
     Egress,
 }
 
-/// Connections that are allowed: with these peers, at these ports of whoever is connected to.
+/// Connections that are allowed: with these peers, at these ports of the destination.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Allowed {
     /// Who is at the other end.
@@ -39,7 +39,7 @@ pub struct Allowed {
 /// Who may be at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peers {
-    /// Whoever it is.
+    /// Any peer.
     All,
     /// Pods, by their addresses.
     Pods(BTreeSet<Ipv4Addr>),

@@ -71,14 +71,14 @@ pub(super) fn of_namespace(namespace: &str) -> Vec<ProcessInfo> {
 
 /// How often a process is asked to stop before one that sleeps in the kernel counts as stopped: it waits there for a stopped
 /// process (a child before its exec), and stops before it runs another instruction of its own.
-const PATIENCE: usize = 20;
+const MAX_TRIES: usize = 20;
 
 /// Sends SIGSTOP to those that still run, and gives them; `asked` counts for each how often that was.
 fn stop(these: Vec<ProcessInfo>, asked: &mut BTreeMap<i32, usize>) -> io::Result<Vec<ProcessInfo>> {
     let mut running = Vec::new();
     for process in these {
         let times = asked.entry(process.pid).or_default();
-        if !is_stopped(process.pid, *times > PATIENCE) {
+        if !is_stopped(process.pid, *times > MAX_TRIES) {
             *times += 1;
             send(process.pid, Signal::SIGSTOP)?;
             running.push(process);

@@ -30,7 +30,7 @@ const IDLE: Duration = Duration::from_secs(10);
 type Shared = Arc<RwLock<Arc<Names>>>;
 
 /// One thread for the resolvers of all clusters, and for nothing else. Redis and Sentinels stand still while they look a name up, and a
-/// Sentinel that stood still for two seconds takes part in nothing for thirty; the threads that everything else shares may be busy as long.
+/// Sentinel that stalled for two seconds takes part in nothing for thirty; the threads that everything else shares may be busy as long.
 static THREAD: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).thread_name("resolver").enable_all().build());
 

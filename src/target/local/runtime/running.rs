@@ -82,8 +82,8 @@ pub(super) struct Inner {
     pub(super) directory: PathBuf,
     pub(super) log: PathBuf,
     pub(super) joined: AtomicU64,
-    /// Held by whoever starts a process in the container, and alone by who stops all of them: one that is stopped between fork and
-    /// exec would never tell its parent that it has begun.
+    /// Held by each task that starts a process in the container, and alone by who stops all of them: one that is stopped between fork and
+    /// exec would never notify its parent that it has begun.
     pub(super) starting: RwLock<()>,
     /// Changes when the log grows, and closes when it is complete.
     logged: watch::Receiver<()>,
@@ -150,7 +150,7 @@ async fn begin(
     let (log, user) = (spec.log.clone(), spec.user.0);
     let plan = directory.join("plan.json");
     let (output, writer) = io::pipe()?;
-    // A program may open /dev/stdout anew, which asks for the right to.
+    // A program may open /dev/stdout again, which asks for the right to.
     if super::facts().run_as_user.is_ok() {
         nix::unistd::fchown(&writer, Some(user.into()), None).map_err(io::Error::from)?;
     }
@@ -206,10 +206,10 @@ async fn begin(
 
 /// Waits for the end on a task of its own and keeps it for everybody who asks.
 fn follow(mut child: Child, pump: JoinHandle<()>, cgroup: Option<Arc<Cgroup>>) -> watch::Receiver<Option<Exit>> {
-    let (tell, exit) = watch::channel(None);
+    let (report, exit) = watch::channel(None);
     tokio::spawn(async move {
         let status = child.wait().await.inspect_err(|error| tracing::error!(%error, "how a container's process ended cannot be learnt"));
-        // Whoever asks after the end finds the whole log. Nobody writes any more: the kernel has ended the whole PID namespace.
+        // A reader after the end finds the whole log. Nobody writes any more: the kernel has ended the whole PID namespace.
         if tokio::time::timeout(LAST_OUTPUT, pump).await.is_err() {
             tracing::warn!("a container's last output was not written in time");
         }
@@ -217,7 +217,7 @@ fn follow(mut child: Child, pump: JoinHandle<()>, cgroup: Option<Arc<Cgroup>>) -
         let code = status.ok().and_then(|status| status.code()).unwrap_or_else(|| 128 + signal.unwrap_or(0));
         let out_of_memory = signal == Some(Signal::SIGKILL as i32) && cgroup.is_some_and(|cgroup| cgroup.killed());
         // Nobody may be interested.
-        let _ = tell.send(Some(Exit { code, signal, out_of_memory }));
+        let _ = report.send(Some(Exit { code, signal, out_of_memory }));
     });
     exit
 }

@@ -39,7 +39,7 @@ pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Val
     store.create(claim)
 }
 
-pub(super) fn look(context: &Context<'_>) {
+pub(super) fn reconcile(context: &Context<'_>) {
     for claim in context.store.list("PersistentVolumeClaim", None) {
         if json::has(&claim, "/metadata/deletionTimestamp") {
             if !is_used(context, &claim) {
@@ -76,7 +76,7 @@ fn bind(context: &Context<'_>, claim: &Value) {
     let waits = waits_for_consumer(context, claim);
     let selected = text(claim, SELECTED_NODE);
     if waits && selected.is_empty() {
-        tell(context, claim, Level::Normal, "WaitForFirstConsumer", "waiting for first consumer to be created before binding");
+        record_event(context, claim, Level::Normal, "WaitForFirstConsumer", "waiting for first consumer to be created before binding");
         return;
     }
     let node = context.store.get(&key_of("Node", "", selected));
@@ -89,9 +89,11 @@ fn bind(context: &Context<'_>, claim: &Value) {
         Some(class) => provision::provision(context, claim, &class, selected),
         None if name.is_empty() => {
             let words = "no persistent volumes available for this claim and no storage class is set";
-            tell(context, claim, Level::Normal, "FailedBinding", words);
+            record_event(context, claim, Level::Normal, "FailedBinding", words);
         }
-        None => tell(context, claim, Level::Warning, "ProvisioningFailed", &format!("storageclass.storage.k8s.io {name:?} not found")),
+        None => {
+            record_event(context, claim, Level::Warning, "ProvisioningFailed", &format!("storageclass.storage.k8s.io {name:?} not found"))
+        }
     }
 }
 
@@ -152,14 +154,14 @@ fn grow(context: &Context<'_>, claim: &Value) {
         return;
     }
     if classes::of(context.store, claim).is_none_or(|class| !classes::has_resizer(&class)) {
-        tell(context, claim, Level::Normal, "ExternalExpanding", "waiting for an external controller to expand this PVC");
+        record_event(context, claim, Level::Normal, "ExternalExpanding", "waiting for an external controller to expand this PVC");
         return;
     }
     if let Some(volume) = context.store.get(&key_of("PersistentVolume", "", text(claim, "/spec/volumeName"))) {
         context.update(&volume, |volume| volume["spec"]["capacity"]["storage"] = request.clone());
     }
     context.update(claim, |claim| claim["status"]["capacity"]["storage"] = request.clone());
-    tell(context, claim, Level::Normal, "FileSystemResizeSuccessful", "MountVolume.NodeExpandVolume succeeded for volume");
+    record_event(context, claim, Level::Normal, "FileSystemResizeSuccessful", "MountVolume.NodeExpandVolume succeeded for volume");
 }
 
 fn reclaim(context: &Context<'_>, volume: &Value) {
@@ -183,6 +185,6 @@ fn reclaim(context: &Context<'_>, volume: &Value) {
     }
 }
 
-fn tell(context: &Context<'_>, claim: &Value, level: Level, reason: &str, words: &str) {
-    events::tell_once(context.store, claim, level, reason, words, SOURCE);
+fn record_event(context: &Context<'_>, claim: &Value, level: Level, reason: &str, words: &str) {
+    events::record_event_once(context.store, claim, level, reason, words, SOURCE);
 }

@@ -16,7 +16,7 @@ const TOLERATED: &[(&str, &str)] = &[
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
 
-pub(super) fn look(context: &Context<'_>, set: &Value) {
+pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     let hash = random::hash(&set["spec"]["template"].to_string());
     let all = pods::of(context.store, set);
     let (mut wanted, mut scheduled, mut ready, mut updated, mut missing) = (0, 0, 0, 0, 0);
@@ -47,7 +47,7 @@ pub(super) fn look(context: &Context<'_>, set: &Value) {
         json::set(&mut pod, "/metadata/labels/controller-revision-hash", hash.clone().into());
         if let Err(refusal) = pods::create(context.store, pod, context.options.toleration) {
             let words = format!("Error creating: {refusal}");
-            events::tell_once(context.store, set, Level::Warning, "FailedCreate", &words, "daemonset-controller");
+            events::record_event_once(context.store, set, Level::Warning, "FailedCreate", &words, "daemonset-controller");
         }
     }
     if set["spec"]["updateStrategy"]["type"] != "OnDelete" {

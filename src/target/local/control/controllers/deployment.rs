@@ -18,7 +18,7 @@ const SOURCE: &str = "deployment-controller";
 const HASH: &str = "pod-template-hash";
 const REVISION: &str = "/metadata/annotations/deployment.kubernetes.io~1revision";
 
-pub(super) fn look(context: &Context<'_>, deployment: &Value) {
+pub(super) fn reconcile(context: &Context<'_>, deployment: &Value) {
     let sets = context.store.list("ReplicaSet", Some(text(deployment, "/metadata/namespace")));
     let mut sets: Vec<Arc<Value>> = sets.into_iter().filter(|set| json::is_controlled_by(set, deployment)).collect();
     sets.sort_by_key(|set| revision(set));
@@ -91,7 +91,7 @@ fn create(context: &Context<'_>, deployment: &Value, replicas: i64, old: &[Arc<V
         Err(Refusal::AlreadyExists(_)) => {}
         Err(refusal) => {
             let words = refusal.to_string();
-            events::tell_once(context.store, deployment, Level::Warning, "ReplicaSetCreateError", &words, SOURCE);
+            events::record_event_once(context.store, deployment, Level::Warning, "ReplicaSetCreateError", &words, SOURCE);
         }
     }
 }
@@ -107,7 +107,7 @@ fn resize(context: &Context<'_>, deployment: &Value, set: &Value, size: i64) {
 fn scaled(context: &Context<'_>, deployment: &Value, set: &str, from: i64, to: i64) {
     let way = if to >= from { "up" } else { "down" };
     let words = format!("Scaled {way} replica set {set} from {from} to {to}");
-    events::tell(context.store, deployment, Level::Normal, "ScalingReplicaSet", &words, SOURCE);
+    events::record_event(context.store, deployment, Level::Normal, "ScalingReplicaSet", &words, SOURCE);
 }
 
 /// Drops the oldest empty sets beyond the history that is kept.
@@ -146,7 +146,7 @@ fn status(context: &Context<'_>, deployment: &Value, replicas: i64, limits: Limi
     let moved = !counts[..4].iter().all(stands) || number(deployment, "/status/observedGeneration") != generation;
     let since = json::condition(deployment, "Progressing").map(|condition| clock::since(&condition["lastUpdateTime"])).unwrap_or_default();
     if !complete && !moved && since < deadline {
-        context.look_again(deadline.saturating_sub(since));
+        context.requeue_after(deadline.saturating_sub(since));
     }
     context.update(deployment, |deployment| {
         if let Some(revision) = revision {

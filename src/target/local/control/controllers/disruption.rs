@@ -12,7 +12,7 @@ use crate::manifest::selector;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 
-pub(super) fn look(context: &Context<'_>) {
+pub(super) fn reconcile(context: &Context<'_>) {
     for budget in context.store.list("PodDisruptionBudget", None) {
         let standing = Standing::of(context.store, &budget);
         let Standing { expected, healthy, desired } = standing;

@@ -11,7 +11,7 @@ use crate::manifest::selector;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
-pub(super) fn look(context: &Context<'_>) {
+pub(super) fn reconcile(context: &Context<'_>) {
     for service in context.store.list("Service", None) {
         let wanted = map(&service, "/spec/selector");
         if wanted.is_empty() || service["spec"]["type"] == "ExternalName" {

@@ -9,7 +9,7 @@ use super::{
 };
 use std::collections::BTreeSet;
 
-pub(super) fn look(context: &Context<'_>) {
+pub(super) fn reconcile(context: &Context<'_>) {
     let all = context.store.all();
     let uids: BTreeSet<&str> = all.iter().map(|object| text(object, "/metadata/uid")).collect();
     let going: BTreeSet<&str> = all

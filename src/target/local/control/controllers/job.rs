@@ -12,7 +12,7 @@ use super::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-pub(super) fn look(context: &Context<'_>, job: &Value) {
+pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
     if holds(job, "Complete") || holds(job, "Failed") {
         return;
     }
@@ -42,11 +42,11 @@ pub(super) fn look(context: &Context<'_>, job: &Value) {
             match pods::create(context.store, pod, context.options.toleration) {
                 Ok(pod) => {
                     let words = format!("Created pod: {}", text(&pod, "/metadata/name"));
-                    events::tell(context.store, job, Level::Normal, "SuccessfulCreate", &words, "job-controller");
+                    events::record_event(context.store, job, Level::Normal, "SuccessfulCreate", &words, "job-controller");
                 }
                 Err(refusal) => {
                     let words = format!("Error creating: {refusal}");
-                    events::tell_once(context.store, job, Level::Warning, "FailedCreate", &words, "job-controller");
+                    events::record_event_once(context.store, job, Level::Warning, "FailedCreate", &words, "job-controller");
                     break;
                 }
             }
@@ -80,7 +80,7 @@ fn backed_off(context: &Context<'_>, pods: &[std::sync::Arc<Value>], failed: usi
         .filter_map(|status| status.pointer("/state/terminated/finishedAt"));
     let ago = ended.map(clock::since).min().unwrap_or(wait);
     if ago < wait {
-        context.look_again(wait.saturating_sub(ago));
+        context.requeue_after(wait.saturating_sub(ago));
     }
     ago >= wait
 }

@@ -1,4 +1,4 @@
-//! Nodes that stopped posting: told, tainted, and their pods sent away when their tolerations end.
+//! Nodes that stopped posting: marked, tainted, and their pods sent away when their tolerations end.
 
 use super::{
     super::{
@@ -15,13 +15,13 @@ use std::time::Duration;
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-pub(super) fn look(context: &Context<'_>) {
+pub(super) fn reconcile(context: &Context<'_>) {
     for node in context.store.list("Node", None) {
         let name = text(&node, "/metadata/name");
         match context.nodes.silent_for(name) {
             None => awake(context, &node),
             Some(silent) if silent < context.options.monitor_grace => {
-                context.look_again(context.options.monitor_grace.saturating_sub(silent));
+                context.requeue_after(context.options.monitor_grace.saturating_sub(silent));
             }
             Some(_) => silent(context, &node),
         }
@@ -39,7 +39,7 @@ fn awake(context: &Context<'_>, node: &Value) {
         set_condition(node, "Ready", "True", "KubeletReady", "kubelet is posting ready status");
         list_mut(entry(&mut node["spec"], "taints")).retain(|taint| text(taint, "/key") != UNREACHABLE);
     });
-    tell(context, node, "NodeReady", "kubelet");
+    record_event(context, node, "NodeReady", "kubelet");
 }
 
 fn silent(context: &Context<'_>, node: &Value) {
@@ -54,16 +54,16 @@ fn silent(context: &Context<'_>, node: &Value) {
             list_mut(entry(&mut node["spec"], "taints")).push(taint);
         }
     });
-    tell(context, node, "NodeNotReady", "node-controller");
+    record_event(context, node, "NodeNotReady", "node-controller");
     for pod in context.store.list("Pod", None).iter().filter(|pod| text(pod, "/spec/nodeName") == name && pods::is_ready(pod)) {
         context.update(pod, |pod| set_condition(pod, "Ready", "False", "", ""));
-        events::tell(context.store, pod, Level::Warning, "NodeNotReady", "Node is not ready", "node-controller");
+        events::record_event(context.store, pod, Level::Warning, "NodeNotReady", "Node is not ready", "node-controller");
     }
 }
 
-fn tell(context: &Context<'_>, node: &Value, status: &str, source: &str) {
+fn record_event(context: &Context<'_>, node: &Value, status: &str, source: &str) {
     let words = format!("Node {} status is now: {status}", text(node, "/metadata/name"));
-    events::tell(context.store, node, Level::Normal, status, &words, source);
+    events::record_event(context.store, node, Level::Normal, status, &words, source);
 }
 
 /// Deletes the pods that do not bear a `NoExecute` taint (any longer).
@@ -89,11 +89,11 @@ fn evict(context: &Context<'_>, node: &Value) {
                 },
             };
             if since < limit {
-                context.look_again(limit.saturating_sub(since));
+                context.requeue_after(limit.saturating_sub(since));
                 continue;
             }
             let words = format!("Marking for deletion Pod {}/{}", text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
-            events::tell(context.store, pod, Level::Normal, "TaintManagerEviction", &words, "taint-eviction-controller");
+            events::record_event(context.store, pod, Level::Normal, "TaintManagerEviction", &words, "taint-eviction-controller");
             pods::delete(context.store, pod, None);
         }
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 const SOURCE: &str = "replicaset-controller";
 
-pub(super) fn look(context: &Context<'_>, set: &Value) {
+pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     let wanted = usize::try_from(number(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
     let mut active: Vec<Arc<Value>> = pods::of(context.store, set).into_iter().filter(|pod| pods::is_active(pod)).collect();
     let mut failure = None;
@@ -23,11 +23,18 @@ pub(super) fn look(context: &Context<'_>, set: &Value) {
         match pods::create(context.store, pod, context.options.toleration) {
             Ok(pod) => {
                 let words = format!("Created pod: {}", text(&pod, "/metadata/name"));
-                events::tell(context.store, set, Level::Normal, "SuccessfulCreate", &words, SOURCE);
+                events::record_event(context.store, set, Level::Normal, "SuccessfulCreate", &words, SOURCE);
                 active.push(pod);
             }
             Err(refusal) => {
-                events::tell_once(context.store, set, Level::Warning, "FailedCreate", &format!("Error creating: {refusal}"), SOURCE);
+                events::record_event_once(
+                    context.store,
+                    set,
+                    Level::Warning,
+                    "FailedCreate",
+                    &format!("Error creating: {refusal}"),
+                    SOURCE,
+                );
                 failure = Some(refusal.to_string());
                 break;
             }
@@ -38,14 +45,14 @@ pub(super) fn look(context: &Context<'_>, set: &Value) {
         for pod in active.split_off(wanted) {
             pods::delete(context.store, &pod, None);
             let words = format!("Deleted pod: {}", text(&pod, "/metadata/name"));
-            events::tell(context.store, set, Level::Normal, "SuccessfulDelete", &words, SOURCE);
+            events::record_event(context.store, set, Level::Normal, "SuccessfulDelete", &words, SOURCE);
         }
     }
     let ready = active.iter().filter(|pod| pods::is_ready(pod)).count();
     let seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
     let available = active.iter().filter(|pod| {
         pods::is_available(pod, seconds).unwrap_or_else(|missing| {
-            context.look_again(missing);
+            context.requeue_after(missing);
             false
         })
     });

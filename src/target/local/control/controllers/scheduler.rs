@@ -18,7 +18,7 @@ pub(super) use storage::SELECTED as SELECTED_NODE;
 
 const SOURCE: &str = "default-scheduler";
 
-pub(super) fn look(context: &Context<'_>) {
+pub(super) fn reconcile(context: &Context<'_>) {
     let mut pods = context.store.list("Pod", None);
     pods.retain(|pod| pods::is_active(pod) && text(pod, "/spec/nodeName").is_empty() && pod["spec"]["schedulerName"] == SOURCE);
     // Those for whom volumes were made come first: nobody else may take the place that they were made for.
@@ -41,12 +41,12 @@ fn one(context: &Context<'_>, pod: &Value) {
                 set_condition(pod, "PodScheduled", "True", "", "");
             });
             let words = format!("Successfully assigned {}/{} to {node}", text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
-            events::tell(context.store, pod, Level::Normal, "Scheduled", &words, SOURCE);
+            events::record_event(context.store, pod, Level::Normal, "Scheduled", &words, SOURCE);
         }
         Err(why) => {
             let words = format!("0/{} nodes are available: {why}", nodes.len());
             context.update(pod, |pod| set_condition(pod, "PodScheduled", "False", "Unschedulable", &words));
-            events::tell_once(context.store, pod, Level::Warning, "FailedScheduling", &words, SOURCE);
+            events::record_event_once(context.store, pod, Level::Warning, "FailedScheduling", &words, SOURCE);
         }
     }
 }
@@ -82,9 +82,9 @@ fn place(context: &Context<'_>, pod: &Value, nodes: &[Arc<Value>]) -> Result<Str
         (score, std::cmp::Reverse(kin(node)), std::cmp::Reverse(here(node)), std::cmp::Reverse(name(node)))
     });
     best.map(|node| name(node)).ok_or_else(|| {
-        let told: Vec<String> = reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
-        let (all, told) = (nodes.len(), told.join(", "));
-        format!("{told}. preemption: 0/{all} nodes are available: {all} Preemption is not helpful for scheduling.")
+        let listed: Vec<String> = reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+        let (all, listed) = (nodes.len(), listed.join(", "));
+        format!("{listed}. preemption: 0/{all} nodes are available: {all} Preemption is not helpful for scheduling.")
     })
 }
 

@@ -1,4 +1,4 @@
-//! StatefulSets: pods with an ordinal, a name and claims of their own, in order unless told otherwise.
+//! StatefulSets: pods with an ordinal, a name and claims of their own, in order unless they are `Parallel`.
 
 use super::{
     super::{
@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, sync::Arc};
 const SOURCE: &str = "statefulset-controller";
 const REVISION: &str = "/metadata/labels/controller-revision-hash";
 
-pub(super) fn look(context: &Context<'_>, set: &Value) {
+pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     let update = revision_of(context, set);
     let current = Some(text(set, "/status/currentRevision")).filter(|name| !name.is_empty()).unwrap_or(&update);
     step(context, set, current, &update);
@@ -83,7 +83,7 @@ fn step(context: &Context<'_>, set: &Value, current: &str, update: &str) {
 fn settled(context: &Context<'_>, set: &Value, pod: &Value) -> bool {
     let seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
     let available = pods::is_available(pod, seconds).unwrap_or_else(|missing| {
-        context.look_again(missing);
+        context.requeue_after(missing);
         false
     });
     available && !pods::is_terminating(pod) && text(pod, "/status/phase") == "Running"
@@ -118,13 +118,20 @@ fn create(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> b
     let doing = format!("create Pod {pod_name} in StatefulSet {}", name(set));
     match pods::create(context.store, pod, context.options.toleration) {
         Ok(_) => {
-            tell(context, set, "SuccessfulCreate", &format!("{doing} successful"));
+            record_event(context, set, "SuccessfulCreate", &format!("{doing} successful"));
             true
         }
         // Its predecessor is still going.
         Err(Refusal::AlreadyExists(_)) => false,
         Err(refusal) => {
-            events::tell_once(context.store, set, Level::Warning, "FailedCreate", &format!("{doing} failed error: {refusal}"), SOURCE);
+            events::record_event_once(
+                context.store,
+                set,
+                Level::Warning,
+                "FailedCreate",
+                &format!("{doing} failed error: {refusal}"),
+                SOURCE,
+            );
             false
         }
     }
@@ -153,11 +160,11 @@ fn claims(context: &Context<'_>, set: &Value, ordinal: i64) -> bool {
         let words = format!("create Claim {} Pod {}-{ordinal} in StatefulSet {} success", name(&claim), name(set), name(set));
         match super::claims::admit(context.store, claim) {
             Ok(_) => {
-                tell(context, set, "SuccessfulCreate", &words);
+                record_event(context, set, "SuccessfulCreate", &words);
                 true
             }
             Err(refusal) => {
-                events::tell_once(context.store, set, Level::Warning, "FailedCreate", &refusal.to_string(), SOURCE);
+                events::record_event_once(context.store, set, Level::Warning, "FailedCreate", &refusal.to_string(), SOURCE);
                 false
             }
         }
@@ -246,13 +253,13 @@ fn scaled_claims(context: &Context<'_>, set: &Value, start: i64, end: i64) {
 fn delete(context: &Context<'_>, set: &Value, pod: &Value) {
     pods::delete(context.store, pod, None);
     let words = format!("delete Pod {} in StatefulSet {} successful", name(pod), name(set));
-    tell(context, set, "SuccessfulDelete", &words);
+    record_event(context, set, "SuccessfulDelete", &words);
 }
 
 fn name(object: &Value) -> &str {
     text(object, "/metadata/name")
 }
 
-fn tell(context: &Context<'_>, set: &Value, reason: &str, words: &str) {
-    events::tell(context.store, set, Level::Normal, reason, words, SOURCE);
+fn record_event(context: &Context<'_>, set: &Value, reason: &str, words: &str) {
+    events::record_event(context.store, set, Level::Normal, reason, words, SOURCE);
 }

@@ -44,7 +44,7 @@ impl Worker {
         if let Some(Err(unsupported)) = self.images.get(name) {
             let image = text(spec, "/image");
             let words = format!("Failed to pull image {image:?}: no program stands for it here");
-            self.tell_once(Level::Warning, "Failed", &words);
+            self.record_event_once(Level::Warning, "Failed", &words);
             self.change(name, |status| status.state = State::Waiting { reason: "ErrImagePull".into(), message: unsupported.to_string() });
             // Only the end of the pod ends this.
             drop(stop.wait_for(Option::is_some).await);
@@ -97,7 +97,7 @@ impl Worker {
             let message = format!("back-off {wait} restarting failed container={name} pod={long}");
             status.enter(State::Waiting { reason: "CrashLoopBackOff".into(), message });
         });
-        self.tell(Level::Warning, "BackOff", &format!("Back-off restarting failed container {name} in pod {long}"));
+        self.record_event(Level::Warning, "BackOff", &format!("Back-off restarting failed container {name} in pod {long}"));
         tokio::select! {
             () = pause(ready - now) => true,
             _ = stop.wait_for(Option::is_some) => false,
@@ -114,7 +114,7 @@ impl Worker {
                 let message = format!(
                     "failed to create containerd task: failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: {error}: unknown"
                 );
-                self.tell(Level::Warning, "Failed", &format!("Error: {message}"));
+                self.record_event(Level::Warning, "Failed", &format!("Error: {message}"));
                 self.change(name, |status| (status.restarts, status.id) = (restarts, id.clone()));
                 let (started_at, finished_at) = (clock::at(SystemTime::UNIX_EPOCH), clock::now());
                 return Some(Ended { code: 128, reason: "StartError".into(), started_at, finished_at, id, message });
@@ -174,16 +174,20 @@ impl Worker {
             match start::specification(&self.cluster.store, &pod, spec, image, volumes, log.clone()) {
                 Ok(mut specification) => {
                     specification.memory.take_if(|_| self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed));
-                    self.tell(Level::Normal, "Pulled", &format!("Container image {:?} already present on machine", text(spec, "/image")));
+                    self.record_event(
+                        Level::Normal,
+                        "Pulled",
+                        &format!("Container image {:?} already present on machine", text(spec, "/image")),
+                    );
                     let started = self.runtime.start(sandbox.clone(), name, restarts, specification).await;
                     if started.is_ok() {
-                        self.tell(Level::Normal, "Created", &format!("Created container: {name}"));
-                        self.tell(Level::Normal, "Started", &format!("Started container {name}"));
+                        self.record_event(Level::Normal, "Created", &format!("Created container: {name}"));
+                        self.record_event(Level::Normal, "Started", &format!("Started container {name}"));
                     }
                     return Some(started);
                 }
                 Err(why) => {
-                    self.tell_once(Level::Warning, "Failed", &format!("Error: {why}"));
+                    self.record_event_once(Level::Warning, "Failed", &format!("Error: {why}"));
                     self.change(name, |status| {
                         status.enter(State::Waiting { reason: "CreateContainerConfigError".into(), message: why });
                     });
@@ -201,9 +205,9 @@ impl Worker {
         let name = text(spec, "/name");
         let started = Instant::now();
         if let Some(why) = self.post_start(spec, running).await {
-            self.tell(Level::Warning, "FailedPostStartHook", &why);
+            self.record_event(Level::Warning, "FailedPostStartHook", &why);
             self.change(name, report);
-            self.tell(Level::Normal, "Killing", "FailedPostStartHook");
+            self.record_event(Level::Normal, "Killing", "FailedPostStartHook");
             return self.end(spec, running, Instant::now() + self.grace().max(LEAST_GRACE), None).await;
         }
         self.change(name, report);
@@ -217,13 +221,13 @@ impl Worker {
             tokio::select! {
                 exit = running.wait() => exit,
                 (kind, probe) = self.until_unhealthy(spec, running, started) => {
-                    self.tell(Level::Normal, "Killing", &format!("Container {name} failed {kind} probe, will be restarted"));
+                    self.record_event(Level::Normal, "Killing", &format!("Container {name} failed {kind} probe, will be restarted"));
                     let own = number(probe, "/terminationGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
                     let grace = own.unwrap_or_else(|| self.grace()).max(LEAST_GRACE);
                     self.end(spec, running, Instant::now() + grace, Some(stop)).await
                 }
                 deadline = stopped(stop) => {
-                    self.tell(Level::Normal, "Killing", &format!("Stopping container {name}"));
+                    self.record_event(Level::Normal, "Killing", &format!("Stopping container {name}"));
                     self.end(spec, running, deadline, Some(stop)).await
                 }
             }

@@ -111,7 +111,7 @@ fn referenced(store: &Store, pod: &Value, container: &Value, from: &Value) -> Re
     Ok(None)
 }
 
-/// What Kubernetes tells each container of the Services that are there: `REDIS_SERVICE_HOST`, `REDIS_PORT=tcp://…`.
+/// The variables that Kubernetes sets for existing Services: `REDIS_SERVICE_HOST`, `REDIS_PORT=tcp://…`.
 fn services(store: &Store, namespace: &str, links: bool) -> Environment {
     let mut environment = Environment::default();
     for service in store.list("Service", None) {
@@ -178,7 +178,7 @@ mod tests {
     #[case("HEADLESS_SERVICE_HOST", None)]
     #[case("FAR_SERVICE_HOST", None)]
     #[case("HOSTNAME", None)]
-    fn services_of_the_namespace_are_told(#[case] name: &str, #[case] value: Option<&str>) {
+    fn services_of_the_namespace_are_reported(#[case] name: &str, #[case] value: Option<&str>) {
         assert_eq!(environment(&json!({}), true).expect("complete").get(name).as_deref(), value);
     }
 
@@ -206,7 +206,7 @@ mod tests {
     #[case(json!({ "env": [{ "name": "A", "valueFrom": { "secretKeyRef": { "name": "none", "key": "k" } } }] }), "secret \"none\" not found")]
     #[case(json!({ "env": [{ "name": "A", "valueFrom": { "configMapKeyRef": { "name": "config", "key": "k" } } }] }), "couldn't find key k in ConfigMap n/config")]
     #[case(json!({ "envFrom": [{ "configMapRef": { "name": "none" } }] }), "configmap \"none\" not found")]
-    fn what_is_missing_is_told(#[case] container: Value, #[case] words: &str) {
+    fn what_is_missing_is_reported(#[case] container: Value, #[case] words: &str) {
         assert_eq!(environment(&container, true).expect_err("missing"), words);
     }
 }

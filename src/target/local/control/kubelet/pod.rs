@@ -108,10 +108,10 @@ impl Worker {
         }
     }
 
-    /// Tells the containers when the pod is deleted, and again when less time is left for it.
+    /// Notifies the containers when the pod is deleted, and again when less time is left for it.
     async fn watch_for_deletion(&self, stop: &watch::Sender<Option<Instant>>) {
         let mut changes = self.cluster.store.state_changes();
-        let mut told = None;
+        let mut announced = None;
         loop {
             changes.mark_unchanged();
             let grace = match self.live_pod() {
@@ -122,8 +122,8 @@ impl Worker {
                 }
                 Some(_) => None,
             };
-            if grace.is_some() && grace != told {
-                told = grace;
+            if grace.is_some() && grace != announced {
+                announced = grace;
                 let deadline = Instant::now() + Duration::from_secs(grace.unwrap_or(0));
                 stop.send_modify(|stop| *stop = Some(stop.map_or(deadline, |before| before.min(deadline))));
             }
@@ -216,7 +216,7 @@ impl Worker {
                 }
                 Err((volume, why)) => format!("MountVolume.SetUp failed for volume {volume:?} : {why}"),
             };
-            self.tell_once(Level::Warning, "FailedMount", &why);
+            self.record_event_once(Level::Warning, "FailedMount", &why);
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = stop.wait_for(Option::is_some) => return false,
@@ -231,7 +231,7 @@ impl Worker {
                 Err(error) => {
                     let error = anyhow::Error::from(error);
                     tracing::warn!(pod = %self.key, "{error:#}");
-                    self.tell(Level::Warning, "FailedCreatePodSandBox", &format!("Failed to create pod sandbox: {error:#}"));
+                    self.record_event(Level::Warning, "FailedCreatePodSandBox", &format!("Failed to create pod sandbox: {error:#}"));
                 }
             }
             // As the kubelet, which comes back to it at its next look.
@@ -271,7 +271,7 @@ impl Worker {
                     break;
                 }
                 None => break,
-                // It ended by itself and stays until somebody deletes it.
+                // It ended by itself and stays until it is deleted.
                 Some(_) => {}
             }
             tokio::select! {
@@ -308,8 +308,8 @@ impl Worker {
     }
 
     /// A look at a container's status.
-    pub(super) fn status_of<T>(&self, name: &str, look: impl FnOnce(&status::Container) -> T) -> Option<T> {
-        self.report().containers.get(name).map(look)
+    pub(super) fn status_of<T>(&self, name: &str, round: impl FnOnce(&status::Container) -> T) -> Option<T> {
+        self.report().containers.get(name).map(round)
     }
 
     fn report(&self) -> MutexGuard<'_, Report> {
@@ -346,12 +346,12 @@ impl Worker {
         format!("{}_{}({})", self.key.name, self.key.namespace, self.uid.as_str().unwrap_or_default())
     }
 
-    pub(super) fn tell(&self, level: Level, reason: &str, words: &str) {
-        events::tell(&self.cluster.store, &self.pod, level, reason, words, "kubelet");
+    pub(super) fn record_event(&self, level: Level, reason: &str, words: &str) {
+        events::record_event(&self.cluster.store, &self.pod, level, reason, words, "kubelet");
     }
 
-    pub(super) fn tell_once(&self, level: Level, reason: &str, words: &str) {
-        events::tell_once(&self.cluster.store, &self.pod, level, reason, words, "kubelet");
+    pub(super) fn record_event_once(&self, level: Level, reason: &str, words: &str) {
+        events::record_event_once(&self.cluster.store, &self.pod, level, reason, words, "kubelet");
     }
 }
 

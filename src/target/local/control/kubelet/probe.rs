@@ -68,7 +68,7 @@ impl Row {
 }
 
 /// Looks once.
-pub(super) async fn look(
+pub(super) async fn run_probe(
     probe: &Value,
     container: &Value,
     network: &Network,
@@ -107,8 +107,8 @@ async fn exec(probe: &Value, running: &Running, limit: Duration) -> Found {
     match running.exec(&command, &[], &[], Some(limit)).await {
         Ok(output) if output.code == 0 => Found::Success,
         Ok(output) => {
-            let told = [output.stdout, output.stderr].concat();
-            Found::Failure(String::from_utf8_lossy(&told[..told.len().min(10 << 10)]).into_owned())
+            let printed = [output.stdout, output.stderr].concat();
+            Found::Failure(String::from_utf8_lossy(&printed[..printed.len().min(10 << 10)]).into_owned())
         }
         Err(ExecError::TimedOut { .. }) => {
             Found::Failure(format!("command timed out: {:?} timed out after {}s", command.join(" "), limit.as_secs()))

@@ -37,7 +37,7 @@ impl Worker {
         loop {
             pause(next.saturating_duration_since(Instant::now())).await;
             let begun = Instant::now();
-            if let Some(success) = self.look("Liveness", spec, liveness, rhythm, running).await
+            if let Some(success) = self.run_probe("Liveness", spec, liveness, rhythm, running).await
                 && row.add(success, rhythm) == Some(false)
             {
                 return ("liveness", liveness);
@@ -74,7 +74,7 @@ impl Worker {
         loop {
             pause(next.saturating_duration_since(Instant::now())).await;
             let begun = Instant::now();
-            if let Some(success) = self.look("Startup", spec, startup, rhythm, running).await
+            if let Some(success) = self.run_probe("Startup", spec, startup, rhythm, running).await
                 && let Some(verdict) = row.add(success, rhythm)
             {
                 return verdict;
@@ -103,7 +103,7 @@ impl Worker {
         loop {
             pause(next.saturating_duration_since(Instant::now())).await;
             let begun = Instant::now();
-            if let Some(success) = self.look("Readiness", spec, readiness, rhythm, running).await
+            if let Some(success) = self.run_probe("Readiness", spec, readiness, rhythm, running).await
                 && let Some(ready) = row.add(success, rhythm)
             {
                 self.change(name, |status| status.ready = ready);
@@ -114,20 +114,20 @@ impl Worker {
 
     async fn found(&self, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Found {
         let Some(sandbox) = self.sandbox.get() else { return Found::Unknown("the pod has no sandbox".into()) };
-        probe::look(probe, spec, &self.cluster.network, sandbox.address(), running, rhythm.timeout).await
+        probe::run_probe(probe, spec, &self.cluster.network, sandbox.address(), running, rhythm.timeout).await
     }
 
-    /// One look, told where it is not well; `None` where it counts neither way.
-    async fn look(&self, kind: &str, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Option<bool> {
+    /// Runs the probe once and records a failure; `None` where it counts neither way.
+    async fn run_probe(&self, kind: &str, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Option<bool> {
         match self.found(spec, probe, rhythm, running).await {
             Found::Success => Some(true),
             Found::Failure(_) | Found::Unknown(_) if running.exit().is_some() => None,
             Found::Failure(seen) => {
-                self.tell(Level::Warning, "Unhealthy", &format!("{kind} probe failed: {seen}"));
+                self.record_event(Level::Warning, "Unhealthy", &format!("{kind} probe failed: {seen}"));
                 Some(false)
             }
             Found::Unknown(why) => {
-                self.tell(Level::Warning, "Unhealthy", &format!("{kind} probe errored and resulted in unknown state: {why}"));
+                self.record_event(Level::Warning, "Unhealthy", &format!("{kind} probe errored and resulted in unknown state: {why}"));
                 None
             }
         }

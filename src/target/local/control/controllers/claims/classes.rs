@@ -11,7 +11,7 @@ use super::super::{
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Volumes are only those that somebody made by hand.
+/// Volumes are only those that were made by hand.
 pub(in super::super) const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 const DEFAULT: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
@@ -34,7 +34,7 @@ pub(in super::super) fn waits_for_consumer(context: &Context<'_>, claim: &Value)
     of(context.store, claim).is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
 }
 
-/// Whether somebody here really expands volumes of the class.
+/// Whether a provisioner here really expands volumes of the class.
 pub(super) fn has_resizer(class: &Value) -> bool {
     class["provisioner"] == DISK && class["parameters"]["resizer"] == "true"
 }

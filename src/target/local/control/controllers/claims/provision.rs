@@ -10,23 +10,23 @@ use super::{
         Context,
     },
     classes::NO_PROVISIONER,
-    marry, tell,
+    marry, record_event,
 };
 use serde_json::{Value, json};
 
-/// Makes a volume for the claim and binds it, or tells why not.
+/// Makes a volume for the claim and binds it, or returns why not.
 pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, selected: &str) {
     let provisioner = text(class, "/provisioner");
     let class_name = text(class, "/metadata/name");
     let fail = |why: &str| {
         let words = format!("failed to provision volume with StorageClass {class_name:?}: {why}");
-        tell(context, claim, Level::Warning, "ProvisioningFailed", &words);
+        record_event(context, claim, Level::Warning, "ProvisioningFailed", &words);
     };
     let modes = list(claim, "/spec/accessModes");
     match provisioner {
         NO_PROVISIONER => {
             let words = "no persistent volumes available for this claim and no provisioner is set";
-            return tell(context, claim, Level::Normal, "FailedBinding", words);
+            return record_event(context, claim, Level::Normal, "FailedBinding", words);
         }
         LOCAL_PATH if selected.is_empty() => return fail("configuration error, no node was specified"),
         LOCAL_PATH if modes.iter().any(|mode| mode != "ReadWriteOnce" && mode != "ReadWriteOncePod") => {
@@ -37,7 +37,7 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
             let words = format!(
                 "Waiting for a volume to be created either by the external provisioner '{other}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
             );
-            return tell(context, claim, Level::Normal, "ExternalProvisioning", &words);
+            return record_event(context, claim, Level::Normal, "ExternalProvisioning", &words);
         }
     }
     let name = format!("pvc-{}", text(claim, "/metadata/uid"));
@@ -46,7 +46,7 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
         text(claim, "/metadata/namespace"),
         text(claim, "/metadata/name")
     );
-    tell(context, claim, Level::Normal, "Provisioning", &identity);
+    record_event(context, claim, Level::Normal, "Provisioning", &identity);
     let shared = provisioner == DISK && class["parameters"]["shared"] == "true";
     let mut volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
@@ -69,7 +69,7 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
     match context.store.create(volume) {
         Ok(volume) => {
             marry(context, claim, &volume);
-            tell(context, claim, Level::Normal, "ProvisioningSucceeded", &format!("Successfully provisioned volume {name}"));
+            record_event(context, claim, Level::Normal, "ProvisioningSucceeded", &format!("Successfully provisioned volume {name}"));
         }
         Err(refusal) => fail(&refusal.to_string()),
     }

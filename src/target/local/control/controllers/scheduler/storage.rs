@@ -57,7 +57,7 @@ pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value)
 
 /// Asks for the volumes that are made for their first consumer; whether all are there.
 pub(super) fn reserve(context: &Context<'_>, pod: &Value, node: &str) -> bool {
-    // One that has gone since the node was chosen: the pod waits for it, and is told so at the next look.
+    // One that has gone since the node was chosen: the pod waits for it, and gets an event in the next round.
     let Ok(claims) = claims(context, pod) else { return false };
     let mut all = true;
     for claim in claims.iter().filter(|claim| claim["status"]["phase"] != "Bound") {

@@ -54,8 +54,8 @@ fn a_pod_goes_to_the_best_node_that_takes_it(#[case] pod: Value, #[case] node: &
 #[case(affinity("podAffinity", &json!([term("zone", "green")])), "2 node(s) didn't match pod affinity rules.")]
 #[case(json!({ "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "none" } }] }), "persistentvolumeclaim \"none\" not found.")]
 fn where_no_node_takes_it_each_reason_is_counted(#[case] pod: Value, #[case] words: &str) {
-    let told = placed(&pod).expect_err("nowhere");
+    let message = placed(&pod).expect_err("nowhere");
     let mut reasons: Vec<&str> = words.trim_end_matches('.').split(", ").collect();
-    reasons.retain(|reason| !told.contains(reason));
-    assert!(reasons.is_empty(), "{told}");
+    reasons.retain(|reason| !message.contains(reason));
+    assert!(reasons.is_empty(), "{message}");
 }

@@ -19,7 +19,7 @@ impl Worker {
         let hook = spec.pointer("/lifecycle/postStart")?;
         tokio::select! {
             why = run(hook, running, None) => why.map(|why| format!("PostStartHook failed: {why}")),
-            // It ended before its hook; that is told as its end.
+            // It ended before its hook; that is reported as its end.
             _ = running.wait() => None,
         }
     }
@@ -33,7 +33,7 @@ impl Worker {
         if let Some(hook) = spec.pointer("/lifecycle/preStop")
             && let Some(why) = run(hook, running, Some(left)).await
         {
-            self.tell(Level::Warning, "FailedPreStopHook", &format!("PreStopHook failed: {why}"));
+            self.record_event(Level::Warning, "FailedPreStopHook", &format!("PreStopHook failed: {why}"));
         }
     }
 }

@@ -73,7 +73,7 @@ impl PodRuntime {
         self.parts().containers.values().filter_map(|instance| instance.running.clone()).collect()
     }
 
-    /// Starts a container's process; it cannot be forgotten, whoever stops waiting for it.
+    /// Starts a container's process; it cannot be forgotten, even if the caller is cancelled.
     pub(in super::super) async fn start(
         self: &Arc<Self>,
         sandbox: Arc<Sandbox>,
@@ -101,7 +101,7 @@ impl PodRuntime {
         started.await.map_err(io::Error::other)?
     }
 
-    /// Makes the pod's sandbox; it cannot be forgotten, whoever stops waiting for it.
+    /// Makes the pod's sandbox; it cannot be forgotten, even if the caller is cancelled.
     pub(super) async fn make_sandbox(self: &Arc<Self>, network: &Arc<Network>, hostname: String) -> Result<Arc<Sandbox>, TargetError> {
         let (runtime, network) = (self.clone(), network.clone());
         let made = self.starting.spawn(async move {
@@ -112,7 +112,7 @@ impl PodRuntime {
         made.await.map_err(|error| TargetError::broken("making a sandbox", error))?
     }
 
-    /// Works on the disk; waited for, whoever stops waiting.
+    /// Works on the disk; waited for, even if the caller is cancelled.
     pub(super) async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
         self.starting.spawn_blocking(work).await.map_err(io::Error::other)?
     }

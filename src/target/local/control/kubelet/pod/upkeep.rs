@@ -9,8 +9,8 @@ use crate::{manifest::Quantity, wait::pause};
 use std::{fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
-/// So many looks at the sizes come to one renewal of files: 10 seconds and a minute.
-const LOOKS: u32 = 6;
+/// So many checks of the sizes come to one renewal of files: 10 seconds and a minute.
+const ROUNDS: u32 = 6;
 /// What a pod that is evicted gets to end.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -18,7 +18,7 @@ impl Worker {
     /// Goes on until the pod's end.
     pub(super) async fn keep_volumes(&self, stop: &watch::Sender<Option<Instant>>) {
         let limits: Vec<(&str, &str, u64)> = list(&self.pod, "/spec/volumes").iter().filter_map(limit).collect();
-        for look in 1_u32.. {
+        for round in 1_u32.. {
             pause(self.cluster.options.upkeep).await;
             let Some(made) = self.volumes.get() else { continue };
             for (name, limit, bytes) in &limits {
@@ -26,12 +26,12 @@ impl Worker {
                 let used = self.runtime.on_disk(move || size(&path)).await.unwrap_or(0);
                 if used > *bytes {
                     let message = format!("Usage of EmptyDir volume {name:?} exceeds the limit {limit:?}. ");
-                    self.tell(Level::Warning, "Evicted", &message);
+                    self.record_event(Level::Warning, "Evicted", &message);
                     self.fail(stop, "Evicted", message, GRACE);
                     return pending().await;
                 }
             }
-            if look % LOOKS == 0 {
+            if round % ROUNDS == 0 {
                 self.renew_files().await;
             }
         }
@@ -45,7 +45,7 @@ impl Worker {
         for (name, wanted) in wanted {
             let (Wanted::Files { files }, Some(path)) = (wanted, made.get(&name).map(|volume| volume.path.clone())) else { continue };
             if let Err(error) = self.runtime.on_disk(move || volumes::renew(&path, &files, group)).await {
-                self.tell_once(Level::Warning, "FailedMount", &format!("MountVolume.SetUp failed for volume {name:?} : {error}"));
+                self.record_event_once(Level::Warning, "FailedMount", &format!("MountVolume.SetUp failed for volume {name:?} : {error}"));
             }
         }
     }

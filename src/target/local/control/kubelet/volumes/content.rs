@@ -210,7 +210,7 @@ mod tests {
     #[rstest]
     #[case(json!({ "configMap": { "name": "none" } }), "configmap \"none\" not found")]
     #[case(json!({ "secret": { "secretName": "secret", "items": [{ "key": "k", "path": "p" }] } }), "references non-existent secret key: k")]
-    fn what_is_missing_is_told(#[case] volume: Value, #[case] words: &str) {
+    fn what_is_missing_is_reported(#[case] volume: Value, #[case] words: &str) {
         let pod = json!({ "metadata": { "namespace": "n", "name": "p" } });
         assert_eq!(of(&store(), &pod, &volume), Err(words.to_owned()));
     }

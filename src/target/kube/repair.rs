@@ -1,4 +1,4 @@
-//! Mends what runs left that were killed: what they had broken first, then what they had made.
+//! Repairs what runs left that were killed: what they had broken first, then what they had made.
 
 use super::{
     cluster::sweep,
@@ -6,7 +6,7 @@ use super::{
     kinds::Kinds,
     lent::Lent,
     nodes::Nodes,
-    program::{PATIENCE, Program},
+    program::{Program, TIMEOUT},
     source,
 };
 use crate::{
@@ -25,41 +25,41 @@ const ANSWER: Duration = Duration::from_secs(15);
 
 /// What became of one thing that a run had left.
 #[derive(Debug)]
-pub struct Mended {
+pub struct Repaired {
     /// What it was, in words.
     pub what: String,
     /// Why it is still so.
     pub problem: Option<String>,
 }
 
-/// Mends everything that is written in journals of runs that are over; a journal goes when nothing in it is left. One that cannot be read
+/// Repairs everything that is written in journals of runs that are over; a journal goes when nothing in it is left. One that cannot be read
 /// keeps nobody from mending what stands in the others.
 ///
 /// # Errors
 /// The journals cannot be looked for, or one not be removed.
-pub async fn mend_all() -> anyhow::Result<Vec<Mended>> {
+pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
     let mut all = Vec::new();
     for left in journal::left().await? {
         let debts = match &left.debts {
             Ok(debts) => debts,
             Err(error) => {
                 let what = format!("the changes in {} are undone", left.path.display());
-                all.push(Mended { what, problem: Some(format!("{error:#}")) });
+                all.push(Repaired { what, problem: Some(format!("{error:#}")) });
                 continue;
             }
         };
         let is_whole = |healing: &Healing| matches!(healing, Healing::DeleteCluster { .. });
         // A cluster that is deleted as a whole needs no mending.
         let cluster_goes = debts.iter().any(is_whole);
-        let mut mended = Vec::new();
+        let mut repaired = Vec::new();
         for healing in debts.iter().filter(|healing| !cluster_goes || is_whole(healing)) {
-            let problem = mend(healing, open(debts)).await.err().map(|error| format!("{error:#}"));
-            mended.push(Mended { what: words(healing), problem });
+            let problem = repair(healing, open(debts)).await.err().map(|error| format!("{error:#}"));
+            repaired.push(Repaired { what: words(healing), problem });
         }
-        if mended.iter().all(|mended| mended.problem.is_none()) {
+        if repaired.iter().all(|repaired| repaired.problem.is_none()) {
             left.forget()?;
         }
-        all.extend(mended);
+        all.extend(repaired);
     }
     Ok(all)
 }
@@ -77,12 +77,12 @@ fn words(healing: &Healing) -> String {
     }
 }
 
-/// Mends one thing on the cluster of these kinds, which is asked for only where it is needed; what is mended already stays as it is.
-pub(super) async fn mend(healing: &Healing, kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>) -> anyhow::Result<()> {
+/// Repairs one thing on the cluster of these kinds, which is asked for only where it is needed; what is repaired already stays as it is.
+pub(super) async fn repair(healing: &Healing, kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>) -> anyhow::Result<()> {
     match healing {
         Healing::StartNodes { nodes } => {
             let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-            Program::find("docker")?.run(&[&["start"], &nodes[..]].concat(), PATIENCE).await.map(drop)
+            Program::find("docker")?.run(&[&["start"], &nodes[..]].concat(), TIMEOUT).await.map(drop)
         }
         Healing::Uncordon { node } => {
             let kinds = kinds.await?;

@@ -1,6 +1,6 @@
 //! Tenants with an account at an object store each, as MinIO and S3 have them.
 
-use super::{Face, exposed};
+use super::{Backend, exposed};
 use crate::{servers::object_store::signature::Account, time::written};
 use anyhow::{Context as _, bail};
 use axum::body::Body;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::time::{Duration, SystemTime};
 use tokio::{net::TcpStream, time::timeout};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// More than the names of a thousand buckets take, as many as an account may have.
 const LONGEST: usize = 1 << 20;
 
@@ -35,7 +35,7 @@ pub(crate) struct Parameters {
     secret_key: SecretString,
 }
 
-impl Face for Minio {
+impl Backend for Minio {
     type Parameters = Parameters;
     /// Where the tenant's store is, and with what to sign there.
     type Pool = (String, Parameters);
@@ -54,14 +54,14 @@ impl Face for Minio {
     }
 
     async fn work((authority, parameters): &Self::Pool) -> anyhow::Result<Vec<String>> {
-        timeout(PATIENCE, buckets(authority, parameters)).await.with_context(|| format!("no answer within {PATIENCE:?}"))?
+        timeout(TIMEOUT, buckets(authority, parameters)).await.with_context(|| format!("no answer within {TIMEOUT:?}"))?
     }
 }
 
 async fn buckets(authority: &str, parameters: &Parameters) -> anyhow::Result<Vec<String>> {
     let address = if authority.contains(':') { authority.to_owned() } else { format!("{authority}:80") };
     let (mut sender, connection) = http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;
-    // It ends with its sender; what goes wrong is told to the request too.
+    // It ends with its sender; what goes wrong also fails the request.
     tokio::spawn(connection);
     let mut request = Request::get("/").header(HOST, authority).body(Body::empty())?;
     let account = Account { name: parameters.access_key.expose_secret(), secret: parameters.secret_key.expose_secret() };
