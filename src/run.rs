@@ -13,7 +13,7 @@ use crate::{
     report::Event,
     steps::{Circumstance, Failure, World, nearest, within_scenario},
     traffic::Progress,
-    verdict::{Outcome, ScenarioResult, StepResult},
+    verdict::{Outcome, ScenarioResult, StepResult, finding::Finding},
     wait::{Waiting, pause, watched},
 };
 use cucumber::{World as _, gherkin::StepType, step::Collection};
@@ -164,6 +164,7 @@ impl Runner {
         if let Some(failure) = failure {
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
+            result.findings = failure.findings().iter().map(|finding| Finding { events: Vec::new(), ..finding.clone() }).collect();
             if failure.is_blocked() {
                 result.block();
             }
@@ -173,7 +174,7 @@ impl Runner {
         blocking::mark(std::slice::from_ref(case), std::slice::from_mut(&mut result));
         result.evidence = Some(evidence.folder().to_path_buf());
         result.notes = world.notes();
-        result.warnings = world.warnings();
+        result.findings.extend(world.warnings());
         result.fixtures = world.fixtures();
         result.history = world.history().map(Box::new);
         result.survival = world.survival(&result).map(Box::new);
@@ -239,7 +240,7 @@ impl Runner {
             };
             begun.push(StepResult { text: text.clone(), took: start.elapsed() });
             if let Err(panic) = ended {
-                let failure = world.explained(Failure::take().unwrap_or_else(|| Failure::broken(said(panic.as_ref()))));
+                let failure = world.explained(Failure::take().unwrap_or_else(|| Failure::broken(panic_message(panic.as_ref()))));
                 match world.warn_if_recommended(failure) {
                     Err(failure) => return (failure.clone().at(text), begun, Some(failure)),
                     // The remaining steps need what this one was to set up.
@@ -264,7 +265,7 @@ impl Runner {
             cause: None,
             steps: Vec::new(),
             notes: Vec::new(),
-            warnings: Vec::new(),
+            findings: Vec::new(),
             manifests: Vec::new(),
             fixtures: Vec::new(),
             started: self.store.clock().elapsed().saturating_sub(began.elapsed()),

@@ -93,9 +93,9 @@ pub struct ScenarioResult {
     /// What was measured or found on the way: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// The recommendations that the manifests do not follow.
+    /// The causes of a violation, as errors, and the recommendations that the manifests do not follow, as warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<finding::Finding>,
+    pub findings: Vec<finding::Finding>,
     /// Where in the manifests the fields stand that the outcome speaks of.
     #[serde(default)]
     pub manifests: Vec<Place>,

@@ -58,7 +58,7 @@ fn report(panic: &PanicHookInfo<'_>) {
     match fs::write(&path, &text) {
         Ok(()) => print_error(&format!("this is a bug in redis-conformance; please report it and attach {}", path.display())),
         Err(error) => {
-            print_error(&format!("this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}"))
+            print_error(&format!("this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}"));
         }
     }
 }

@@ -158,6 +158,10 @@ impl Redactor {
     }
 }
 
+fn texts_of(finding: &mut crate::verdict::finding::Finding) -> impl Iterator<Item = &mut String> {
+    finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
+}
+
 pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     let clean = |text: &str| redactor.text(text);
     match &mut result.outcome {
@@ -169,19 +173,19 @@ pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => *reason = clean(reason),
     }
     let causes = result.cause.iter_mut().flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
-    let warnings = result.warnings.iter_mut().map(|warning| &mut warning.text);
-    for told in causes.chain(warnings).chain(&mut result.notes).chain(&mut result.retried) {
+    let mut excerpts = Excerpts::default();
+    for finding in &mut result.findings {
+        finding.excerpt = finding.place.as_ref().and_then(|place| excerpts.read(place, redactor));
+    }
+    for told in causes.chain(result.findings.iter_mut().flat_map(texts_of)).chain(&mut result.notes).chain(&mut result.retried) {
         *told = clean(told);
     }
     let places: Vec<_> = result.findings().into_iter().filter_map(|finding| finding.place).collect();
     if let Some(survival) = &mut result.survival {
         let causes = survival.causes.iter_mut().map(|cause| &mut cause.text);
         let details = &mut survival.details;
-        let mut excerpts = Excerpts::default();
         details.excerpts = places.iter().filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?))).collect();
-        let findings = details.findings.iter_mut().flat_map(|finding| {
-            finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
-        });
+        let findings = details.findings.iter_mut().flat_map(texts_of);
         let others = [&mut survival.reason, &mut details.stalled, &mut details.clients].into_iter().flatten();
         causes.chain(findings).chain(others).for_each(|text| *text = clean(text));
     }

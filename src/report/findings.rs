@@ -69,11 +69,13 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     let lost = results.filter(|(event, result)| run.required.contains(event) && result.worst.loses());
     let required: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(&findings)).collect();
     let mut all = of_rules(&findings, |index| findings[index].finding.severity == Severity::Error || required.contains(&index));
+    // The error of a guarantee is reported with it.
+    all.retain(|noted| !noted.is_error || run.verdict.events().next().is_some());
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !super::survival::has_event_table(guarantee));
     for reason in reasons(&guarantees).iter().filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken)) {
         let blocks = if reason.blocked.is_empty() { String::new() } else { format!("; it blocks {}", ids(&reason.blocked)) };
-        let text = format!("{}{blocks}", reason.headline());
+        let text = reason.scenario.errors().fold(format!("{}{blocks}", reason.headline()), |text, error| format!("{text}\n{error}"));
         all.push(finding(&reason.guarantees[0].id, &text, reason.scenario.manifests.first(), &reason.scenario.system, true));
     }
     let bypassed = run.verdict.bypassed_fault();

@@ -86,7 +86,7 @@ impl Progress {
     fn finished_line(&self, result: &ScenarioResult, as_first: Option<&str>) -> String {
         let standing = result.outcome.standing();
         let (sign, paint) = match result.outcome {
-            Outcome::Passed if !result.warnings.is_empty() => super::terminal::WARNING,
+            Outcome::Passed if !result.findings.is_empty() => super::terminal::WARNING,
             _ if result.is_blocked() => super::terminal::BLOCKED,
             _ => sign(standing),
         };

@@ -2,12 +2,12 @@
 
 use super::{
     Run, Style,
-    causes::{Reason, ids, reasons, step_and_message, told, word},
+    causes::{Reason, ids, reason_of, reasons, step_and_message, word},
     caveats, diagnostic, remarks,
     style::{Paint, harmless, plural, seconds},
     survival,
 };
-use crate::verdict::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing};
+use crate::verdict::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, finding::Severity};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
@@ -62,7 +62,10 @@ pub(super) fn render(run: &Run, style: &Style, verbose: bool) -> String {
         }
     }
     if !has_events {
-        out.push_str(&diagnostic::all(&run.verdict.findings(), style));
+        // An error is shown with its guarantee.
+        let mut warnings = run.verdict.findings();
+        warnings.retain(|reported| reported.finding.severity != Severity::Error);
+        out.push_str(&diagnostic::all(&warnings, style));
     }
     // What an interrupted run did not get to needs no explanation.
     let is_wrong = |reason: &&Reason<'_, '_>| match reason.standing {
@@ -270,6 +273,8 @@ pub(super) fn rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, S
     let last_words = scenario.cause.as_ref().map(|cause| cause.last_words.join("\n")).unwrap_or_default();
     let mut rows = vec![("step", step), ("because", reason_of(scenario).to_owned()), ("log", last_words)];
     rows.retain(|(name, text)| *name == "because" || !text.is_empty());
+    rows.extend(scenario.errors().map(|error| ("cause", format!("{}: {}", error.label(), error.text))));
+    rows.extend(scenario.errors().filter_map(|error| Some(("fix", error.fix.as_ref()?.text.clone()))));
     rows.extend(scenario.manifests.iter().map(|place| ("manifest", place.to_string())));
     rows.extend(scenario.evidence.iter().map(|evidence| ("evidence", nearby(evidence))));
     rows.push(("again", again(run, scenario)));

@@ -113,6 +113,7 @@ impl Explanation {
             events: self.event.into_iter().collect(),
             evidence: self.evidence,
             values_key: None,
+            excerpt: None,
             accepted: None,
             fix: (!fix.is_empty()).then_some(Fix {
                 text: fix,

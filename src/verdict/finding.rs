@@ -37,6 +37,9 @@ pub struct Finding {
     /// The user's reason for accepting it. An accepted finding is a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<String>,
+    /// The line to edit, without secrets, if the finding is a guarantee's.
+    #[serde(skip)]
+    pub(crate) excerpt: Option<String>,
 }
 
 /// Where a finding comes from.

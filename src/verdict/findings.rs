@@ -59,6 +59,7 @@ impl Finding {
             evidence: Vec::new(),
             fix: None,
             values_key: None,
+            excerpt: None,
             accepted: None,
         }
     }
@@ -119,9 +120,14 @@ impl Survival {
 }
 
 impl ScenarioResult {
+    /// The causes that the rules found for a violated guarantee.
+    pub(crate) fn errors(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| finding.severity == Severity::Error)
+    }
+
     /// Its findings. Without any, its causes stand in. A failed event always has an error.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let Some(survival) = &self.survival else { return self.warnings.clone() };
+        let Some(survival) = &self.survival else { return self.findings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
         let severity = if failed { Severity::Error } else { Severity::Warning };
         let derived = |text: &str, place| Finding { place, ..survival.finding(SURVIVAL, severity, text.into()) };
@@ -154,10 +160,14 @@ impl Verdict {
             }
         }
         for scenario in &self.scenarios {
-            for warning in &scenario.warnings {
-                let is_same = |known: &Finding| (&known.id, &known.text, &known.place) == (&warning.id, &warning.text, &warning.place);
+            for finding in &scenario.findings {
+                // The warnings of one scenario have the same id and subject.
+                let is_same = |known: &Finding| match finding.severity {
+                    Severity::Error => (&known.id, &known.subject, &known.place) == (&finding.id, &finding.subject, &finding.place),
+                    _ => (&known.id, &known.text, &known.place) == (&finding.id, &finding.text, &finding.place),
+                };
                 if !all.iter().any(|known| known.system == scenario.system && is_same(&known.finding)) {
-                    all.push(Reported::new(warning.clone(), &scenario.system, None));
+                    all.push(Reported::new(finding.clone(), &scenario.system, finding.excerpt.clone()));
                 }
             }
         }

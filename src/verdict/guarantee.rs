@@ -62,7 +62,7 @@ pub struct Counts {
 impl Guarantee<'_> {
     /// Whether it holds, wholly or in part, with a warning.
     pub(crate) fn warns(&self) -> bool {
-        self.standing <= Standing::HoldsInPart && self.scenarios.iter().any(|scenario| !scenario.warnings.is_empty())
+        self.standing <= Standing::HoldsInPart && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
     }
 
     /// Whether all that was not tried of it is about something that the manifests do not contain.
@@ -163,7 +163,7 @@ impl ScenarioResult {
             cause: None,
             steps: Vec::new(),
             notes: Vec::new(),
-            warnings: Vec::new(),
+            findings: Vec::new(),
             manifests: Vec::new(),
             fixtures: Vec::new(),
             started: Duration::ZERO,

@@ -44,7 +44,7 @@ fn sign_of_scenarios(standing: Standing, scenarios: &[&ScenarioResult]) -> Marku
     if standing == Standing::Holds && scenarios.iter().any(is_loss) {
         return html! { span.sign.odd title="writes are lost, but the manifests promise to keep none of them" { "○" } };
     }
-    if standing <= Standing::HoldsInPart && scenarios.iter().any(|scenario| !scenario.warnings.is_empty()) {
+    if standing <= Standing::HoldsInPart && scenarios.iter().any(|scenario| !scenario.findings.is_empty()) {
         return html! { span.sign.odd title="holds with a warning" { (crate::report::terminal::WARNING.0) } };
     }
     if standing == Standing::Violated && scenarios.iter().all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing) {

@@ -10,7 +10,7 @@ use crate::{
         result::{Symptom, SymptomKind},
         view::{Member, Problem, ProblemKind, Topology, View},
     },
-    target::{RESTARTS, hopeless},
+    target::{RESTARTS, permanent_obstacle},
     traffic::{self, Client, Observable},
     wait::Poll,
 };
@@ -160,7 +160,7 @@ impl Run {
             let may_start = |member: &Member| {
                 let is_left_out = |name| self.deployment.server(member).is_ok_and(|server| server.left_out.contains(name));
                 member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name))
-                    && hopeless(&self.deployment.pod(member).json, "", RESTARTS).is_none()
+                    && permanent_obstacle(&self.deployment.pod(member).json, "", RESTARTS).is_none()
             };
             let is_waiting = view.at_ms < until && view.members.iter().any(may_start);
             Ok(if is_waiting { self.awaiting("a sidecar to start", until) } else { Poll::Ready(()) })

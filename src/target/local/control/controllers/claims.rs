@@ -92,7 +92,7 @@ fn bind(context: &Context<'_>, claim: &Value) {
             record_event(context, claim, Level::Normal, "FailedBinding", words);
         }
         None => {
-            record_event(context, claim, Level::Warning, "ProvisioningFailed", &format!("storageclass.storage.k8s.io {name:?} not found"))
+            record_event(context, claim, Level::Warning, "ProvisioningFailed", &format!("storageclass.storage.k8s.io {name:?} not found"));
         }
     }
 }
