@@ -123,6 +123,14 @@ fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
     let report =
         verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--tags", tags, "--jobs", "9"]);
     assert_eq!((undecided(&report), report::outcomes(&report).len()), (vec![], 4));
+    assert_eq!(warnings(&report), ["HA-21 redis-configmap.yaml:13"]);
+}
+
+#[test]
+fn a_cache_without_overlays_is_warned_of_its_quorum_and_budget_after_scaling() {
+    let _machine = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    let report = verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--guarantee", "HA-20"]);
+    assert_eq!(warnings(&report), ["HA-20 start-sentinel.sh:10", "HA-20 redis-pdb.yaml:7", "HA-20 redis-statefulset.yaml:34"]);
 }
 
 #[rstest]

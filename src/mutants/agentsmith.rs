@@ -87,7 +87,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-5",
         what: "RECONNECT is false",
         change: NEVER_RECONNECTS,
-        killer: Killer { step: "the job in flight is reported lost", message: "last result: the dispatcher does not answer" },
+        killer: Killer { step: "the job in flight is reported lost", message: "the job is unknown: the dispatcher does not answer" },
     },
     Mutant {
         name: "dispatcher-gives-up-on-silence",

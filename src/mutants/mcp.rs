@@ -157,7 +157,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P10",
         what: "pdf-generator's REDIS_DB is 1",
         change: Change::Objects(|all| set(database_of(all, "2"), "/data/REDIS_DB", json!("1"))),
-        killer: Killer { step: "no server sees the keys of another", message: "in database 1, which is set at" },
+        killer: Killer { step: "no server sees the keys of another", message: "in database 1" },
     },
     Mutant {
         name: "class-misspelt",

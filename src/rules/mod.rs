@@ -25,7 +25,7 @@ use crate::{
     },
     verdict::{finding::Finding, survival::Cause},
 };
-pub(crate) use causes::meant_setting;
+pub(crate) use causes::{Exposure, meant_setting};
 pub(crate) use checks::check;
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};

@@ -20,36 +20,26 @@ fn redis(world: &World) -> Step<(Object, Redis)> {
     Ok((world.stage.redis_object()?, world.stage.redis()?))
 }
 
-/// A field of the Redis container as `kubectl explain` would call it.
-fn named(field: &str) -> String {
-    field.trim_start_matches('/').replace('/', ".")
-}
-
-/// Compares a field of the Redis container with what the document says.
-fn field_is(world: &World, field: &str, expected: &Value) -> Step {
-    let (workload, redis) = redis(world)?;
-    let pointer = format!("{}{field}", redis.container_pointer());
-    let found = workload.json.pointer(&pointer);
-    if found == Some(expected) {
+/// Compares a quantity in the manifests: `0.1` is `100m`. The message of a violation begins with `what`.
+fn quantity_is(object: &Object, pointer: &str, expected: &str, what: &str) -> Step {
+    let found = object.at(pointer);
+    if found
+        .and_then(|found| Quantity::of(found).ok())
+        .is_some_and(|found| expected.parse().is_ok_and(|expected: Quantity| expected == found))
+    {
         return Ok(());
     }
-    let found = found.map_or_else(|| "missing".to_owned(), Value::to_string);
-    Err(Failure::violated_at(workload.place_of(&pointer), format!("{} is {found} and not {expected}", named(field))))
+    let found = found.map_or_else(|| "missing".into(), |found| found.to_string().replace('"', ""));
+    Err(Failure::violated_at(object.place_of(pointer), format!("{what} {found} and not {expected}")))
 }
 
-/// Compares a quantity of the Redis container: `0.1` is `100m`.
-fn quantity_is(world: &World, field: &str, expected: &str) -> Step {
+/// Compares the `requests` or the `limits` of the Redis container.
+fn resources_are(world: &World, list: &str, cpu: &str, memory: &str) -> Step {
     let (workload, redis) = redis(world)?;
-    let pointer = format!("{}{field}", redis.container_pointer());
-    let found = workload.json.pointer(&pointer).map(|found| found.as_str().map_or_else(|| found.to_string(), ToOwned::to_owned));
-    let parsed = found.as_deref().and_then(|found| found.parse::<Quantity>().ok());
-    if parsed.is_some() && parsed == expected.parse::<Quantity>().ok() {
-        return Ok(());
-    }
-    Err(Failure::violated_at(
-        workload.place_of(&pointer),
-        format!("{} is {} and not {expected}", named(field), found.as_deref().unwrap_or("missing")),
-    ))
+    [("cpu", cpu), ("memory", memory)].into_iter().try_for_each(|(name, expected)| {
+        let pointer = format!("{}/resources/{list}/{name}", redis.container_pointer());
+        quantity_is(&workload, &pointer, expected, &format!("resources.{list}.{name} is"))
+    })
 }
 
 /// Reads from the manifests where Redis stores its data. This PersistentVolumeClaim must be mounted there and writable.
@@ -68,12 +58,8 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
         return Err(Failure::violated_at(place, format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume))));
     }
     let read_only = format!("{}/readOnly", data.mount);
-    if workload.json.pointer(&read_only) == Some(&Value::Bool(true)) {
-        return Err(Failure::violated(format!(
-            "the data directory {} is mounted to be read only, at {}",
-            data.dir,
-            workload.place_of(&read_only)
-        )));
+    if workload.at(&read_only) == Some(&Value::Bool(true)) {
+        return Err(Failure::violated_at(workload.place_of(&read_only), format!("the data directory {} is mounted read-only", data.dir)));
     }
     match redis.claim() {
         Some(name) if name == claim => Ok(()),
@@ -153,15 +139,13 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
 /// Compares `resources.requests` of the Redis container with these amounts, such as `100m` and `256Mi`.
 #[then(expr = "Redis requests {string} of cpu and {string} of memory")]
 async fn redis_requests(world: &mut World, cpu: String, memory: String) -> Step {
-    quantity_is(world, "/resources/requests/cpu", &cpu)?;
-    quantity_is(world, "/resources/requests/memory", &memory)
+    resources_are(world, "requests", &cpu, &memory)
 }
 
 /// Compares `resources.limits` of the Redis container with these amounts, such as `500m` and `512Mi`.
 #[then(expr = "Redis is limited to {string} of cpu and {string} of memory")]
 async fn redis_is_limited_to(world: &mut World, cpu: String, memory: String) -> Step {
-    quantity_is(world, "/resources/limits/cpu", &cpu)?;
-    quantity_is(world, "/resources/limits/memory", &memory)
+    resources_are(world, "limits", &cpu, &memory)
 }
 
 /// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.
@@ -229,7 +213,11 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     if non_root != Some(&Value::Bool(true)) {
         return Err(Failure::violated_at(workload.place_of(&own), "runAsNonRoot is not true"));
     }
-    field_is(world, "/securityContext/allowPrivilegeEscalation", &Value::Bool(false))
+    let escalation = format!("{}/securityContext/allowPrivilegeEscalation", redis.container_pointer());
+    if workload.at(&escalation) != Some(&Value::Bool(false)) {
+        return Err(Failure::violated_at(workload.place_of(&escalation), "allowPrivilegeEscalation is not false"));
+    }
+    Ok(())
 }
 
 /// The built-in document forbids storage for Redis only. These are the other workloads, and the claims and volumes that they use.
@@ -252,15 +240,8 @@ async fn no_object_persists(world: &mut World) -> Step {
         if matches!(key.kind.as_str(), "PersistentVolume" | "PersistentVolumeClaim") {
             return Err(Failure::violated_at(object.place.clone(), format!("{key} is there")));
         }
-        if let Some(templates) =
-            object.json.pointer("/spec/volumeClaimTemplates").filter(|templates| templates.as_array().is_some_and(|all| !all.is_empty()))
-        {
-            let names =
-                templates.as_array().into_iter().flatten().filter_map(|template| template["metadata"]["name"].as_str()).collect::<Vec<_>>();
-            return Err(Failure::violated_at(
-                object.place_of("/spec/volumeClaimTemplates"),
-                format!("{key} makes claims {}", names.join(", ")),
-            ));
+        if let Some((pointer, template)) = object.items_at("/spec/volumeClaimTemplates").next() {
+            return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} makes the claim {}", template["metadata"]["name"])));
         }
         let volumes = Workload::of(object).map(|workload| object.items_at(&format!("{}/volumes", workload.pod_spec())));
         for (pointer, volume) in volumes.into_iter().flatten() {

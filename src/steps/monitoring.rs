@@ -89,8 +89,9 @@ impl Stage {
             |alert: &&Rule| alert.selectors.iter().any(|selector| course.changed().any(|series| series.name() == selector.name()));
         let watching: Vec<&Rule> = alerts().filter(watches).collect();
         if !watching.is_empty() {
-            let finds_series = watching.iter().all(|alert| course.series().any(|series| alert.reads(series)));
-            return Err(blame("no alert fires; what looks at it", &watching).unless(self.doubt_about_labels()?.filter(|_| !finds_series)));
+            let mut selectors = watching.iter().flat_map(|alert| &alert.selectors);
+            let misses_series = selectors.any(|selector| !course.series().any(|series| selector.finds(series)));
+            return Err(blame("no alert fires; what looks at it", &watching).unless(self.doubt_about_labels()?.filter(|_| misses_series)));
         }
         // An alert may watch the same thing through a metric that is not simulated.
         let is_unknown = |name: &&str| name.starts_with("redis_") && course.series().all(|series| series.name() != *name);

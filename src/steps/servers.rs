@@ -7,7 +7,7 @@ mod template;
 pub(super) mod tenants;
 
 use crate::{
-    manifest::{ObjectKey, Place, Workload},
+    manifest::{ObjectKey, Workload},
     steps::{
         Failure, Step, World,
         phrase::rows,
@@ -19,10 +19,6 @@ use crate::{
 use cucumber::{gherkin, then, when};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-fn listed(places: &[Place]) -> String {
-    places.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
-}
 
 /// Checks which database each server uses. Needs a table with the port of each server and its database number.
 #[then("the servers use these databases")]
@@ -76,23 +72,16 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
 /// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur twice.
 #[then("no two servers share a database")]
 async fn no_two_servers_share_a_database(world: &mut World) -> Step {
-    let mut users: BTreeMap<u64, Vec<Server>> = BTreeMap::new();
-    for server in world.stage.databases()? {
-        if let Some(number) = server.database {
-            users.entry(number).or_default().push(server);
-        }
-    }
-    if users.is_empty() {
+    let mut servers = world.stage.databases()?;
+    servers.retain(|server| server.database.is_some());
+    if servers.is_empty() {
         return Err(Failure::absent("no server has a database number"));
     }
-    match users.iter().find(|(_, users)| users.len() > 1) {
-        Some((number, users)) => {
-            let named: Vec<String> = users.iter().map(|server| format!("{} ({})", server.workload.key(), server.place)).collect();
-            let failure = Failure::violated(format!("database {number} is used by {}", named.join(" and ")));
-            Err(failure.standing_at(users.iter().map(|server| server.place.clone())))
-        }
-        None => Ok(()),
-    }
+    servers.sort_by_key(|server| server.database);
+    let Some(users) = servers.chunk_by(|one, other| one.database == other.database).find(|users| users.len() > 1) else { return Ok(()) };
+    let names: Vec<String> = users.iter().map(|server| format!("{} ({})", server.workload.key(), server.place)).collect();
+    let failure = Failure::violated(format!("database {} is used by {}", users[0].database.unwrap_or_default(), names.join(" and ")));
+    Err(failure.standing_at(users.iter().map(|server| server.place.clone())))
 }
 
 /// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its own. Without a number it uses 0.
@@ -174,9 +163,9 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
             .find_map(|(other, _)| keys.iter().find(|key| key.starts_with(&format!("{other}:"))));
         if let Some(key) = foreign {
             let places = world.stage.databases()?.into_iter().filter(|other| other.database == Some(*database));
-            let places: Vec<Place> = places.map(|other| other.place).collect();
-            let text = format!("{server} sees {key} in database {database}, which is set at {}", listed(&places));
-            return Err(Failure::violated(text).standing_at(places));
+            return Err(
+                Failure::violated(format!("{server} sees {key} in database {database}")).standing_at(places.map(|other| other.place))
+            );
         }
     }
     Ok(())

@@ -79,6 +79,7 @@ mod variable_without_effect;
 mod volume_replaced;
 
 use crate::rules::Rule;
+pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
 
 /// The first rule that confirms a symptom explains it.

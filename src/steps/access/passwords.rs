@@ -1,14 +1,17 @@
 //! Phrases about the password: who must give it, and who could read it.
 
 use crate::{
-    manifest::{Index, Object, ObjectKey, Workload, json},
+    manifest::{Index, ManifestSet, ObjectKey, Workload, json},
     rules::Facts,
-    steps::{Failure, Step, World, manifests::secrets::key_place, stage::Stage},
+    steps::{
+        Failure, Step, World,
+        manifests::secrets::{entries, key_place},
+        stage::Stage,
+    },
     traffic::{Answer, Endpoint, Secret},
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::Arc};
 
 /// What `openssl rand -base64` may give, and what a shell or a configuration file takes for its own.
 const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
@@ -23,13 +26,6 @@ struct Source {
     secret: ObjectKey,
     key: String,
     value: String,
-}
-
-/// The decoded entries of a Secret.
-fn entries(secret: &Object) -> BTreeMap<String, String> {
-    let data = json::map(&secret.json, "/data").iter();
-    let decoded = data.filter_map(|(key, value)| Some((key.clone(), String::from_utf8(json::bytes(value)?).ok()?)));
-    decoded.chain(json::texts(&secret.json, "/stringData")).collect()
 }
 
 impl Stage {
@@ -173,24 +169,24 @@ async fn runs_with_a_base64_password(world: &mut World) -> Step {
     runs_with_the_password(world, BASE64).await
 }
 
-async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
-    let mut set = world.stage.take_set(".").await?.as_ref().clone();
-    let old = world.stage.password_source()?.value;
+/// Replaces the password in every Secret. A configuration file, or the exporter's file of passwords, has it in quotes.
+fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
     for secret in set.objects.iter_mut().filter(|object| object.kind() == "Secret") {
         for (key, value) in entries(secret) {
-            // A configuration file, or the exporter's file of passwords, has it in quotes.
-            let quoted = || value.replace(&json!(old).to_string(), &json!(password).to_string());
-            let new = if value.trim() == old { password.to_owned() } else { quoted() };
-            if new != value {
-                secret.json["stringData"][&key] = json!(new);
+            let replaced =
+                if value.trim() == old { new.to_owned() } else { value.replace(&json!(old).to_string(), &json!(new).to_string()) };
+            if replaced != value {
+                secret.json["stringData"][&key] = json!(replaced);
                 secret.json.get_mut("data").and_then(Value::as_object_mut).map(|data| data.shift_remove(&key));
             }
         }
     }
+}
+
+async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     world.stage.evidence().secret(password);
-    world.stage.keep_set(Arc::new(set.clone()));
-    world.stage.apply(&set.objects).await?;
-    let (roles, redis) = (world.stage.roles()?, world.stage.redis()?.role);
+    world.stage.apply_changed(".", |stage, set| stage.password_source().map(|old| replace_password(set, &old.value, password))).await?;
+    let (set, roles, redis) = (world.stage.set()?, world.stage.roles()?, world.stage.redis()?.role);
     let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &redis };
     let is_special = |rest: &str| {
         rest.starts_with(|delimiter: char| delimiter.is_ascii_punctuation() && (password.contains(delimiter) || password.contains('&')))

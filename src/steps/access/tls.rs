@@ -1,23 +1,21 @@
 //! Phrases about TLS: whom clients trust, and who answers without it.
 
 use crate::{
-    manifest::ManifestSet,
     runbook::Block,
     steps::{
         Failure, Step, World,
-        redis::settings::files,
         runbook::the_runbook_is_carried_out,
-        stage::{Stage, variants::access::TLS_SECRET},
+        stage::{
+            Stage,
+            variants::{access::TLS_SECRET, configure},
+        },
     },
     traffic::{Answer, Endpoint, Verify},
     trust,
 };
 use cucumber::{given, then, when};
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 use tempfile::TempPath;
-
-/// What names the authority in a configuration.
-const AUTHORITY: &str = "tls-ca-cert-file";
 
 impl Stage {
     /// The namespaces of the manifests and nothing else: what a document lays into them before it applies the rest has a place.
@@ -75,30 +73,10 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
     world.carry_out("generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
 }
 
-/// The set without the lines that name an authority; `None` where there is none.
-fn without_authority(set: &ManifestSet) -> Option<ManifestSet> {
-    let mut set = set.clone();
-    let mut found = false;
-    for file in files(&mut set) {
-        let names = |line: &&str| line.split_whitespace().next() == Some(AUTHORITY);
-        let text = file.as_str().unwrap_or_default();
-        if text.lines().any(|line| names(&line)) {
-            let rest: String = text.split_inclusive('\n').filter(|line| !names(line)).collect();
-            *file = rest.into();
-            found = true;
-        }
-    }
-    found.then_some(set)
-}
-
-/// Applies the overlay `tls` without its setting for a certificate authority, which the Secret does not contain.
+/// Applies the overlay `tls` without a CA certificate, which the Secret does not contain.
 #[when("TLS is turned on with what that Secret holds")]
 async fn tls_is_turned_on_with_that_secret(world: &mut World) -> Step {
-    let set = world.stage.take_set("tls").await?;
-    let set = without_authority(&set).ok_or_else(|| Failure::violated(format!("no file of the manifests sets {AUTHORITY}")))?;
-    let set = Arc::new(set);
-    world.stage.keep_set(Arc::clone(&set));
-    world.stage.apply(&set.objects).await
+    world.stage.apply_changed("tls", |_, set| configure(set, &[("tls-ca-cert-file", "")])).await
 }
 
 /// Redis must stop, and its log must contain this text.
@@ -168,14 +146,5 @@ mod tests {
              1: 0100007F:8124 0100007F:18EB 01 00000000:00000000 00:00000000\n\
              2: 00000000000000000000000000000000:6805 00000000000000000000000000000000:0000 0A 00000000:00000000\n";
         assert_eq!(listening(table), BTreeSet::from([6379, 26629]));
-    }
-
-    #[test]
-    fn only_the_lines_that_name_an_authority_are_left_out() {
-        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { tls.conf: \"port 0\\ntls-ca-cert-file /ca.crt\\ntls-replication yes\\n\" }\n";
-        let set = ManifestSet::parse(text, std::path::Path::new("a.yaml")).expect("manifests");
-        let without = without_authority(&set).expect("there is such a line");
-        assert_eq!(without.objects[0].json["data"]["tls.conf"], "port 0\ntls-replication yes\n");
-        assert!(without_authority(&without).is_none());
     }
 }

@@ -2,13 +2,16 @@
 
 use crate::{
     manifest::{Object, ObjectKey, Quantity, json},
-    steps::{Failure, Step, World, stage::live::last_event},
+    steps::{
+        Failure, Step, World,
+        stage::{live::last_event, variants::persist_literally},
+    },
     target::{Capability, Target},
     wait::{Look, Until},
 };
 use cucumber::{given, then, when};
 use serde_json::{Value, json};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// The scheduler takes up again after five minutes at the latest what it has put aside; then a volume is made.
 const SCHEDULER: Duration = Duration::from_secs(5 * 60 + 60);
@@ -21,8 +24,7 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
 /// The claim as the manifests have it.
 fn claim(world: &World, namespace: &str, name: &str) -> Step<Object> {
     let key = claim_key(namespace, name);
-    let set = world.stage.written()?;
-    set.objects.iter().find(|object| object.key() == key).cloned().ok_or_else(|| missing(world, &key))
+    world.stage.written()?.get(&key).cloned().ok_or_else(|| missing(world, &key))
 }
 
 /// The claim is not in the manifests: what Redis has instead is where to look.
@@ -36,15 +38,7 @@ fn missing(world: &World, key: &ObjectKey) -> Failure {
 /// Compares the requested storage in the manifests with this size. `10240Mi` counts as `10Gi`.
 #[then(expr = "the claim {string} in namespace {string} asks for {string}")]
 async fn the_claim_asks_for(world: &mut World, name: String, namespace: String, size: String) -> Step {
-    let claim = claim(world, &namespace, &name)?;
-    let pointer = "/spec/resources/requests/storage";
-    let asked = claim.json.pointer(pointer).and_then(Value::as_str);
-    // 10240Mi is 10Gi.
-    let quantity = |text: &str| text.parse::<Quantity>().ok();
-    match asked.and_then(quantity) {
-        Some(asked) if Some(&asked) == quantity(&size).as_ref() => Ok(()),
-        _ => Err(Failure::violated_at(claim.place_of(pointer), format!("the claim asks for {}", asked.unwrap_or("nothing")))),
-    }
+    super::quantity_is(&claim(world, &namespace, &name)?, "/spec/resources/requests/storage", &size, "the claim asks for")
 }
 
 /// The claim's `accessModes` in the manifests must contain this mode and no other, such as `ReadWriteOnce`.
@@ -81,10 +75,7 @@ async fn the_claim_names_no_class(world: &mut World, name: String, namespace: St
 /// Waits until the cluster has provided a volume for this PersistentVolumeClaim.
 #[then(expr = "the claim {string} in namespace {string} is bound within {int} seconds")]
 async fn the_claim_is_bound(world: &mut World, name: String, namespace: String, seconds: u64) -> Step {
-    let key = claim_key(&namespace, &name);
-    if world.stage.written()?.objects.iter().all(|object| object.key() != key) {
-        return Err(missing(world, &key));
-    }
+    let key = claim(world, &namespace, &name)?.key();
     let target = world.stage.target().await?;
     match is_bound(target.as_ref(), &key, Duration::from_secs(seconds)).await {
         Err(late) if is_overlooked(target.as_ref(), &key).await? => {
@@ -205,10 +196,8 @@ async fn the_variant_changes_only_the_class(world: &mut World, variant: String, 
 /// Requests a larger volume, such as `20Gi`, as `kubectl patch` does. The result is checked by a later phrase.
 #[when(expr = "the claim {string} in namespace {string} is patched to {string}")]
 async fn the_claim_is_patched(world: &mut World, name: String, namespace: String, size: String) -> Step {
-    let key = claim_key(&namespace, &name);
-    let target = world.stage.target().await?;
+    let (key, target) = (claim(world, &namespace, &name)?.key(), world.stage.target().await?);
     let before = target.get(&key).await?.ok_or_else(|| missing(world, &key))?;
-    claim(world, &namespace, &name)?;
     let class =
         ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name: json::text(&before, "/spec/storageClassName").into() };
     if let (Some(written), Some(applied)) = (world.stage.written()?.get(&class), world.stage.set()?.get(&class))
@@ -276,8 +265,7 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
 /// Applies the overlay with this name from the folder `overlays`, or derives it from the manifests, and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
-    let set = world.stage.take_set(&variant).await?;
-    world.stage.apply(&set.objects).await?;
+    the_variant_is_applied(world, variant).await?;
     world.redis_becomes_ready(None).await?;
     world.confirm_variant().await
 }
@@ -292,21 +280,12 @@ async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
 /// Mounts the claim at the data directory as the document says, with nothing else that this would need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> Step {
-    let set = world.stage.take_set(".").await?;
-    let mut changed = set.as_ref().clone();
-    crate::steps::stage::variants::persist_literally(&mut changed)?;
-    world.stage.keep_set(Arc::new(changed));
-    let set = world.stage.set()?;
-    world.stage.apply(&set.objects).await
+    world.stage.apply_changed(".", |_, set| persist_literally(set)).await
 }
 
 /// Whether a live quantity is no smaller than another.
 fn is_at_least(quantity: &Value, other: &str) -> bool {
-    let parsed = |text: &str| text.parse::<Quantity>().ok();
-    match (quantity.as_str().and_then(parsed), parsed(other)) {
-        (Some(quantity), Some(other)) => quantity >= other,
-        _ => false,
-    }
+    Quantity::of(quantity).ok().zip(other.parse::<Quantity>().ok()).is_some_and(|(quantity, other)| quantity >= other)
 }
 
 /// API servers say "… must support resize" or "… does not allow volume expansion"; a malformed patch or a smaller size is told otherwise.

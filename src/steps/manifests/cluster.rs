@@ -3,7 +3,7 @@
 use crate::{
     manifest::ObjectKey,
     steps::{Failure, Step, World},
-    target::DEFAULT_CLASS,
+    target::{Capability, DEFAULT_CLASS},
 };
 use cucumber::{given, when};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ async fn the_manifests(world: &mut World) -> Step {
 #[given(expr = "a cluster with the storage class {string}")]
 async fn a_cluster_with_the_class(world: &mut World, class: String) -> Step {
     let target = world.stage.target().await?;
-    target.capability(crate::target::Capability::StorageClasses).await?;
+    target.capability(Capability::StorageClasses).await?;
     let class = world.stage.class(&class).await?;
     target.apply(&[class]).await?;
     Ok(())
@@ -39,9 +39,11 @@ async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
 /// Changes the cluster's default storage class to a normal one, so that claims must name a class.
 #[given("a cluster without a default storage class")]
 async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
-    world.stage.target().await?.capability(crate::target::Capability::StorageClasses).await?;
-    let class = default_class(world).await?;
-    set_default(world, &class, false).await
+    let target = world.stage.target().await?;
+    target.capability(Capability::StorageClasses).await?;
+    let classes = target.list("StorageClass", None).await?;
+    let class = classes.iter().find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true");
+    set_default(world, class.ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))?, false).await
 }
 
 /// Makes a storage class the cluster's default, so that waiting claims without a class get a volume.
@@ -50,14 +52,6 @@ async fn a_default_class_is_set(world: &mut World) -> Step {
     let classes = world.stage.target().await?.list("StorageClass", None).await?;
     let class = classes.into_iter().next().ok_or_else(|| Failure::broken("the cluster has no storage class at all"))?;
     set_default(world, &class, true).await
-}
-
-async fn default_class(world: &mut World) -> Step<Value> {
-    let classes = world.stage.target().await?.list("StorageClass", None).await?;
-    classes
-        .into_iter()
-        .find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true")
-        .ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))
 }
 
 async fn set_default(world: &mut World, class: &Value, default: bool) -> Step {
@@ -76,17 +70,17 @@ async fn new_volumes_belong_to_root(world: &mut World) -> Step {
 /// Requires a target that runs containers as the user in `runAsUser`. Elsewhere the scenario counts as not proven.
 #[given("users are kept apart")]
 async fn users_are_kept_apart(world: &mut World) -> Step {
-    Ok(world.stage.target().await?.capability(crate::target::Capability::RunAsUser).await?)
+    Ok(world.stage.target().await?.capability(Capability::RunAsUser).await?)
 }
 
 /// Requires a target that can drop what was not synced. Elsewhere the scenario counts as not proven.
 #[given("the power can be cut")]
 async fn the_power_can_be_cut(world: &mut World) -> Step {
-    Ok(world.stage.target().await?.capability(crate::target::Capability::PowerLoss).await?)
+    Ok(world.stage.target().await?.capability(Capability::PowerLoss).await?)
 }
 
 /// Requires a target that kills containers above their memory limit. Elsewhere the scenario counts as not proven.
 #[given("memory limits are enforced")]
 async fn memory_limits_are_enforced(world: &mut World) -> Step {
-    Ok(world.stage.target().await?.capability(crate::target::Capability::MemoryLimit).await?)
+    Ok(world.stage.target().await?.capability(Capability::MemoryLimit).await?)
 }

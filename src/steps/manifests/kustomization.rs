@@ -2,40 +2,32 @@
 
 use crate::{
     manifest::{ManifestSet, Place},
-    steps::{Failure, Step, World},
+    steps::{Failure, Step, World, phrase::rows},
 };
 use cucumber::{gherkin, then};
 
 /// Compares `resources` in the `kustomization.yaml` of this folder with the table below the phrase.
 #[then(expr = "the kustomization {string} lists")]
 async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder: String) -> Step {
-    let expected: Vec<&str> =
-        step.table.iter().flat_map(|table| table.rows.iter().skip(1)).filter_map(|row| row.first()).map(String::as_str).collect();
+    let rows = rows(step)?;
+    let expected: Vec<&str> = rows[1..].iter().map(|row| row[0].trim_start_matches("./")).collect();
     let file = format!("{folder}/kustomization.yaml");
     if !world.stage.case.subject.system.tree.join(&file).is_file() {
         return nine_by_role(world, expected.len());
     }
     let (path, text) = world.stage.tree_file(&file).await?;
     let set = ManifestSet::parse(&text, &path).map_err(|error| Failure::from(&error))?;
-    let listed: Vec<String> = set
-        .objects
-        .iter()
-        .flat_map(|object| object.items_at("/resources").filter_map(|(_, name)| name.as_str().map(ToOwned::to_owned)).collect::<Vec<_>>())
-        .collect();
-    let missing: Vec<&str> = expected
-        .iter()
-        .copied()
-        .filter(|name| !listed.iter().any(|listed| listed.trim_start_matches("./") == name.trim_start_matches("./")))
-        .collect();
+    let resources = set.objects.iter().flat_map(|file| file.items_at("/resources"));
+    let listed: Vec<&str> = resources.filter_map(|(_, name)| Some(name.as_str()?.trim_start_matches("./"))).collect();
+    let place = set.objects.first().map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
+    let missing: Vec<&str> = expected.iter().copied().filter(|name| !listed.contains(name)).collect();
+    let more: Vec<&str> = listed.into_iter().filter(|name| !expected.contains(name)).collect();
     if !missing.is_empty() {
-        let resources = set.objects.first().map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
-        return Err(Failure::violated_at(resources, format!("the kustomization does not list {}", missing.join(", "))));
+        return Err(Failure::violated_at(place, format!("the kustomization does not list {}", missing.join(", "))));
     }
-    let more: Vec<&str> = listed.iter().map(String::as_str).filter(|name| !expected.contains(name)).collect();
     // The built-in document says what must be listed, and does not forbid more.
     if !more.is_empty() && !world.stage.case.is_built_in() {
-        let resources = set.objects.first().map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
-        return Err(Failure::violated_at(resources, format!("the kustomization lists {} as well", more.join(", "))));
+        return Err(Failure::violated_at(place, format!("the kustomization lists {} as well", more.join(", "))));
     }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Phrases about Secrets in the manifests.
 
 use crate::{
-    manifest::{Object, ObjectKey, Place, json::bytes, pointer},
+    manifest::{Object, ObjectKey, Place, json, pointer},
     steps::{Failure, Step, World, stage::invented::supply},
     target::Capability,
 };
 use cucumber::then;
-use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Compares the decoded value in the manifests. A later phrase can connect to it if it is the address of a Redis.
 #[then(expr = "the key {string} of the secret {string} is {string}")]
@@ -23,7 +23,9 @@ async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, exp
         let place = Place::of_file(&world.stage.case.subject.system.manifests);
         Failure::violated_at(place, format!("there is no secret {secret} in namespace {namespace} of the manifests"))
     })?;
-    let value = secret_value(object, &key)?;
+    let value = entries(object)
+        .remove(&key)
+        .ok_or_else(|| Failure::violated_at(object.place.clone(), format!("{wanted} has no key {key} with a text")))?;
     if value != expected {
         // Not the value: the address of a Redis may hold its password.
         return Err(Failure::violated_at(key_place(object, &key), format!("{key} is not {expected:?}")));
@@ -38,17 +40,9 @@ pub(in crate::steps) fn key_place(secret: &Object, key: &str) -> Place {
     secret.place_of(&pointer::join(&format!("/{list}"), key))
 }
 
-/// What the key of a Secret holds, decoded.
-fn secret_value(secret: &Object, key: &str) -> Step<String> {
-    if let Some(text) = secret.json.pointer("/stringData").and_then(|data| data.get(key)).and_then(Value::as_str) {
-        return Ok(text.to_owned());
-    }
-    let encoded = secret
-        .json
-        .pointer("/data")
-        .and_then(|data| data.get(key))
-        .filter(|value| value.is_string())
-        .ok_or_else(|| Failure::violated_at(secret.place.clone(), format!("{} has no key {key}", secret.key())))?;
-    let bytes = bytes(encoded).ok_or_else(|| Failure::violated_at(key_place(secret, key), format!("{key} is no base64")))?;
-    String::from_utf8(bytes).map_err(|_| Failure::violated_at(key_place(secret, key), format!("{key} is no text")))
+/// The decoded entries of a Secret that are text.
+pub(in crate::steps) fn entries(secret: &Object) -> BTreeMap<String, String> {
+    let data = json::map(&secret.json, "/data").iter();
+    let decoded = data.filter_map(|(key, value)| Some((key.clone(), String::from_utf8(json::bytes(value)?).ok()?)));
+    decoded.chain(json::texts(&secret.json, "/stringData")).collect()
 }

@@ -1,10 +1,10 @@
 //! Phrases about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
 
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place, Roles, Workload, json::holds},
+    manifest::{ManifestSet, ObjectKey, Place, Workload, json::holds},
     steps::{
         Failure, Step, World,
-        stage::{invented::supply, servers::ports_of},
+        stage::{invented::supply, live::is_of, servers::ports_of},
     },
     traffic::{Client, HttpRequest, Limits},
     wait::{Look, Until},
@@ -13,6 +13,7 @@ use cucumber::{given, then, when};
 use serde_json::{Value, json};
 use std::{
     ops::RangeInclusive,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -28,16 +29,24 @@ const SHORT: (u32, u64) = (4, 200);
 const OTHER_API: &str = "jobs can only be submitted through the HTTP API of the example dispatcher";
 
 /// A job that an earlier step submitted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Deserialize)]
 pub(in crate::steps) struct Job {
     id: String,
     stream: String,
 }
 
-/// The workload that takes jobs, and where it answers: the client of Redis that a Service leads to.
-async fn dispatcher(world: &mut World) -> Step<(ObjectKey, String)> {
+/// The workload that takes jobs.
+struct Dispatcher {
+    workload: ObjectKey,
+    /// The URL of its jobs.
+    url: String,
+    client: Arc<Client>,
+}
+
+/// Finds the client of Redis that a Service leads to.
+async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
     let (set, redis) = (world.stage.set()?, world.stage.redis()?);
-    let roles = Roles::of(set.as_ref());
+    let roles = world.stage.roles()?;
     let clients = || roles.clients.iter().filter(|client| !client.ends && client.id.workload.namespace == redis.workload.namespace);
     let reachable = clients().filter_map(|client| Some((client, ports_of(set.as_ref(), &client.id.workload)?)));
     let found = reachable.min_by_key(|(client, _)| !client.id.workload.name.contains("dispatcher"));
@@ -51,7 +60,7 @@ async fn dispatcher(world: &mut World) -> Step<(ObjectKey, String)> {
     };
     let workload = client.id.workload.clone();
     world.stage.has_a_program(&workload, "dispatcher")?;
-    Ok((workload, format!("http://{}.{}:{port}", service.name, service.namespace)))
+    Ok(Dispatcher { workload, url: format!("http://{}.{}:{port}/jobs", service.name, service.namespace), client: world.client().await? })
 }
 
 /// Where an address of some Redis stands that a workload is given; asked only where none of them leads to this one.
@@ -65,24 +74,19 @@ fn led_astray(set: &ManifestSet) -> Option<Place> {
 /// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP requests.
 #[given("the dispatcher is ready")]
 async fn the_dispatcher_is_ready(world: &mut World) -> Step {
-    let (workload, base) = dispatcher(world).await?;
-    let set = world.stage.set()?;
-    let labels = set.get(&workload).and_then(Workload::of).map(|workload| workload.labels().clone()).unwrap_or_default();
-    let target = world.stage.target().await?;
+    let (Dispatcher { workload, url, client }, target) = (dispatcher(world).await?, world.stage.target().await?);
     let programs = || vec![(workload.clone(), String::new())];
     let ready =
         Until::within(world.stage.patience()).on(target.changes()).met::<_, Failure, _>(format!("a ready pod of {workload}"), || async {
             let pods = target.list("Pod", Some(&workload.namespace)).await?;
-            let of_it = |pod: &&Value| labels.iter().all(|(name, value)| pod["metadata"]["labels"][name] == *value);
-            let ready = pods.iter().filter(of_it).any(|pod| holds(pod, "Ready"));
-            Ok(if ready { Look::Ready(()) } else { Look::NotYet(format!("{} pods, none of them ready", pods.len())) })
+            let ready = pods.iter().any(|pod| is_of(pod, &workload) && holds(pod, "Ready"));
+            Ok(if ready { Look::Ready(()) } else { Look::NotYet("none is ready".into()) })
         });
     let is_example = world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == workload);
     let misfit = is_example.then(|| format!("the example dispatcher may not fit the command, ports and probes of {workload}"));
     world.stage.while_these_start(programs(), ready).await.map_err(|failure| failure.unless(misfit))?;
     // Ready is not yet reachable: its Service learns of it a moment later.
-    let client = world.client().await?;
-    let request = HttpRequest { method: "GET".into(), url: format!("{base}/jobs"), ..HttpRequest::default() };
+    let request = HttpRequest { method: "GET".into(), url, ..HttpRequest::default() };
     let answer = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("{workload} to answer"), || async {
         Ok(match client.http(&request).await? {
             Ok(answer) if answer.status == 200 => Look::Ready(()),
@@ -96,103 +100,71 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
     world.stage.while_these_start(programs(), async { answer.await.map_err(|failure| failure.unless(Some(OTHER_API.into()))) }).await
 }
 
-/// Offers a job to the dispatcher; the inner error is in which words it did not take it.
-async fn offer(client: &Client, base: &str, (steps, milliseconds): (u32, u64), limits: Limits) -> Step<Result<Job, String>> {
-    let (url, body) = (format!("{base}/jobs"), json!({ "steps": steps, "duration_ms": milliseconds }).to_string().into_bytes());
-    let answer = match client.http(&HttpRequest { method: "POST".into(), url, body, limits, ..HttpRequest::default() }).await? {
-        Ok(answer) => answer,
-        Err(reason) => return Ok(Err(format!("the dispatcher does not take a job: {reason}"))),
-    };
-    let told = String::from_utf8_lossy(&answer.body);
-    if matches!(answer.status, 400..=405 | 415 | 422) {
-        return Err(Failure::skipped(format!("{OTHER_API}; POST /jobs has status {}", answer.status)));
-    }
-    if !(200..300).contains(&answer.status) {
-        return Ok(Err(format!("the dispatcher refuses a job with {}: {told}", answer.status)));
-    }
-    let job: Value = serde_json::from_str(&told).unwrap_or(Value::Null);
-    let text = |name: &str| match job[name].as_str() {
-        Some(text) => Ok(text.to_owned()),
-        None => Err(Failure::broken(format!("the dispatcher answers a job without its {name}: {told}"))),
-    };
-    Ok(Ok(Job { id: text("id")?, stream: text("stream")? }))
-}
-
-/// Submits a job, which is to be taken at once.
-async fn submit(world: &mut World, steps: u32, milliseconds: u64) -> Step<Job> {
-    let (_, base) = dispatcher(world).await?;
-    let client = world.client().await?;
-    offer(&client, &base, (steps, milliseconds), Limits::PATIENT).await?.map_err(Failure::violated)
-}
-
-/// What the dispatcher says of a job: its state, or what came instead.
-async fn state_of(client: &Client, base: &str, job: &Job) -> Step<Result<String, String>> {
-    let request = HttpRequest { method: "GET".into(), url: format!("{base}/jobs/{}", job.id), ..HttpRequest::default() };
-    Ok(match client.http(&request).await? {
-        Ok(answer) => {
-            let body: Value = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
-            body["state"].as_str().map(ToOwned::to_owned).ok_or_else(|| format!("the dispatcher answers {}: {body}", answer.status))
+impl Dispatcher {
+    /// Submits a job. The inner error says why the dispatcher did not take it.
+    async fn offer(&self, (steps, milliseconds): (u32, u64), limits: Limits) -> Step<Result<Job, String>> {
+        let (url, body) = (self.url.clone(), json!({ "steps": steps, "duration_ms": milliseconds }).to_string().into_bytes());
+        let answer = match self.client.http(&HttpRequest { method: "POST".into(), url, body, limits, ..HttpRequest::default() }).await? {
+            Ok(answer) => answer,
+            Err(reason) => return Ok(Err(format!("the dispatcher does not take a job: {reason}"))),
+        };
+        let body = String::from_utf8_lossy(&answer.body);
+        match answer.status {
+            200..300 => {
+                serde_json::from_str(&body).map(Ok).map_err(|error| Failure::broken(format!("the dispatcher answers {body}: {error}")))
+            }
+            status @ (400..=405 | 415 | 422) => Err(Failure::skipped(format!("{OTHER_API}; POST /jobs has status {status}"))),
+            status => Ok(Err(format!("the dispatcher refuses a job with {status}: {body}"))),
         }
-        Err(reason) => Err(format!("the dispatcher does not answer: {reason}")),
-    })
-}
+    }
 
-/// Waits until the job is in the state.
-async fn job_is(world: &mut World, job: &Job, wanted: &str) -> Step {
-    let (_, base) = dispatcher(world).await?;
-    let client = world.client().await?;
-    Until::within(ANSWER)
-        .met::<_, Failure, _>(format!("job {} to be {wanted}", job.id), || async {
-            Ok(match state_of(&client, &base, job).await? {
-                Ok(state) if state == wanted => Look::Ready(()),
-                Ok(state) => Look::NotYet(format!("the job is {state}")),
-                Err(instead) => Look::NotYet(instead),
-            })
+    /// The state of a job, or why the dispatcher gives none.
+    async fn state(&self, job: &Job) -> Step<String> {
+        let request = HttpRequest { method: "GET".into(), url: format!("{}/{}", self.url, job.id), ..HttpRequest::default() };
+        Ok(match self.client.http(&request).await? {
+            Ok(answer) => {
+                let body: Value = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
+                body["state"].as_str().map_or_else(|| format!("unknown: the dispatcher answers {}: {body}", answer.status), Into::into)
+            }
+            Err(reason) => format!("unknown: the dispatcher does not answer: {reason}"),
         })
-        .await
+    }
+
+    async fn wait_for(&self, job: &Job, wanted: &str) -> Step {
+        let poll = || async {
+            let state = self.state(job).await?;
+            Ok(if state == wanted { Look::Ready(()) } else { Look::NotYet(format!("the job is {state}")) })
+        };
+        Until::within(ANSWER).met(format!("job {} to be {wanted}", job.id), poll).await
+    }
 }
 
 /// Submits a job that takes 10 minutes and waits until the dispatcher reports it as running.
 #[given("a job is in flight")]
 #[when("a job is in flight")]
 async fn a_job_is_in_flight(world: &mut World) -> Step {
+    let dispatcher = dispatcher(world).await?;
     // Longer than any of these scenarios: it cannot end by itself. Each half second it adds an entry to its stream.
-    let job = submit(world, 1200, 600_000).await?;
-    job_is(world, &job, "running").await?;
-    world.data.job = Some(job);
-    Ok(())
+    let job = dispatcher.offer((1200, 600_000), Limits::PATIENT).await?.map_err(Failure::violated)?;
+    dispatcher.wait_for(world.data.job.insert(job), "running").await
 }
 
 /// Submits a job that takes 5 seconds and waits until the dispatcher reports it as done.
 #[when("a job has completed")]
 async fn a_job_has_completed(world: &mut World) -> Step {
+    let (dispatcher, endpoint) = (dispatcher(world).await?, world.endpoint(0).await?);
     // Long enough to be seen on a busy machine: a stream that never was is gone from the beginning.
-    let job = submit(world, 10, 5_000).await?;
-    its_stream_is_seen(world, &job).await?;
-    job_is(world, &job, "done").await?;
-    world.data.job = Some(job);
-    Ok(())
-}
-
-/// Waits until Redis has the stream of a job that is not done.
-async fn its_stream_is_seen(world: &mut World, job: &Job) -> Step {
-    let (_, base) = dispatcher(world).await?;
-    let (client, endpoint) = (world.client().await?, world.endpoint(0).await?);
-    Until::within(ANSWER)
-        .met::<_, Failure, _>(format!("the stream {}", job.stream), || async {
-            let answer = client.command(&endpoint, &["EXISTS", &job.stream]).await?;
-            if answer.number() == Some(1) {
-                return Ok(Look::Ready(()));
-            }
-            Ok(Look::NotYet(match state_of(&client, &base, job).await? {
-                Ok(state) if state == "done" => {
-                    return Err(Failure::violated(format!("the job is done and Redis never had a stream {}", job.stream)));
-                }
-                Ok(state) => format!("the job is {state}, EXISTS answers {answer}"),
-                Err(instead) => instead,
-            }))
-        })
-        .await
+    let job = dispatcher.offer((10, 5_000), Limits::PATIENT).await?.map_err(Failure::violated)?;
+    let has_stream = || async {
+        let answer = dispatcher.client.command(&endpoint, &["EXISTS", &job.stream]).await?;
+        match dispatcher.state(&job).await?.as_str() {
+            _ if answer.number() == Some(1) => Ok(Look::Ready(())),
+            "done" => Err(Failure::violated(format!("the job is done and Redis never had a stream {}", job.stream))),
+            state => Ok(Look::NotYet(format!("the job is {state}, EXISTS answers {answer}"))),
+        }
+    };
+    Until::within(ANSWER).met(format!("the stream {}", job.stream), has_stream).await?;
+    dispatcher.wait_for(world.data.job.insert(job), "done").await
 }
 
 fn submitted(world: &World) -> Step<Job> {
@@ -202,24 +174,23 @@ fn submitted(world: &World) -> Step<Job> {
 /// Asks the dispatcher for the state of the job from an earlier step. It must be `lost` within 30 seconds.
 #[then("the job in flight is reported lost")]
 async fn the_job_is_reported_lost(world: &mut World) -> Step {
-    let job = submitted(world)?;
-    let Err(failure) = job_is(world, &job, "lost").await else { return Ok(()) };
+    let dispatcher = dispatcher(world).await?;
+    let Err(failure) = dispatcher.wait_for(&submitted(world)?, "lost").await else { return Ok(()) };
     // What keeps the stream is a setting of Redis; what does not notice its loss is the dispatcher.
     let role = world.stage.redis()?.role;
     let place = if role.server.config.is_on("appendonly", false) || !role.server.config.saves().is_empty() {
         world.stage.place_of_setting(&["appendonly", "save"])
     } else {
-        place_of_dispatcher(world, None).await
+        place_of(world, &dispatcher.workload, None)
     };
     Err(failure.pointing_to(place))
 }
 
 /// Where the dispatcher's variable stands that gives it one of these numbers of seconds; its workload where there is none.
-async fn place_of_dispatcher(world: &mut World, seconds: Option<RangeInclusive<i64>>) -> Option<Place> {
-    let workload = dispatcher(world).await.ok()?.0;
+fn place_of(world: &World, workload: &ObjectKey, seconds: Option<&RangeInclusive<i64>>) -> Option<Place> {
     let set = world.stage.set().ok()?;
-    let object = set.get(&workload)?;
-    let gives = |value: &str| value.parse().is_ok_and(|given| seconds.as_ref().is_some_and(|seconds| seconds.contains(&given)));
+    let object = set.get(workload)?;
+    let gives = |value: &str| value.parse().is_ok_and(|given| seconds.is_some_and(|seconds| seconds.contains(&given)));
     let variables = Workload::of(object)?.containers().flat_map(|container| set.environment(&container)).collect::<Vec<_>>();
     let found = variables.into_iter().find(|variable| variable.value.as_deref().is_some_and(gives)).map(|variable| variable.place);
     Some(found.unwrap_or_else(|| object.place_of("/metadata/name")))
@@ -228,41 +199,27 @@ async fn place_of_dispatcher(world: &mut World, seconds: Option<RangeInclusive<i
 /// Submits a job while Redis is unavailable. The dispatcher may refuse or delay it, but not complete it.
 #[when("a job is submitted in vain")]
 async fn a_job_is_submitted_in_vain(world: &mut World) -> Step {
-    let (_, base) = dispatcher(world).await?;
-    let client = world.client().await?;
-    // Refused, left without an answer, or taken and put off: whatever the dispatcher does, it has missed its Redis by then.
-    let told = match offer(&client, &base, SHORT, OFFERED).await? {
+    let dispatcher = dispatcher(world).await?;
+    let result = match dispatcher.offer(SHORT, OFFERED).await? {
         Err(reason) => reason,
-        Ok(job) => match state_of(&client, &base, &job).await? {
-            Ok(state) if state == "done" => return Err(Failure::broken("the dispatcher has done a job without Redis")),
-            Ok(state) => format!("the dispatcher takes a job, which is {state}"),
-            Err(instead) => instead,
+        Ok(job) => match dispatcher.state(&job).await?.as_str() {
+            "done" => return Err(Failure::broken("the dispatcher has done a job without Redis")),
+            state => format!("the dispatcher takes a job, which is {state}"),
         },
     };
-    world.stage.note(format!("without Redis {told}"));
+    world.stage.note(format!("without Redis {result}"));
     Ok(())
 }
 
 /// Submits another job and waits until it is done. If the dispatcher refuses it, tries again for 30 seconds.
 #[then("a new job completes")]
 async fn a_new_job_completes(world: &mut World) -> Step {
-    let (_, base) = dispatcher(world).await?;
-    let client = world.client().await?;
-    // Whoever has lost its connection refuses jobs until it has another.
-    let taken = Until::within(ANSWER)
-        .every(Duration::from_millis(200))
-        .met::<_, Failure, _>("a new job to be taken", || async {
-            Ok(match offer(&client, &base, SHORT, OFFERED).await? {
-                Ok(job) => Look::Ready(job),
-                Err(reason) => Look::NotYet(reason),
-            })
-        })
-        .await;
-    let job = match taken {
-        Ok(job) => job,
-        Err(failure) => return Err(failure.pointing_to(place_of_dispatcher(world, None).await)),
-    };
-    job_is(world, &job, "done").await?;
+    let dispatcher = dispatcher(world).await?;
+    // It refuses jobs until it has a new connection.
+    let offer = || async { Ok::<_, Failure>(dispatcher.offer(SHORT, OFFERED).await?.map_or_else(Look::NotYet, Look::Ready)) };
+    let job = Until::within(ANSWER).every(Duration::from_millis(200)).met("a new job to be taken", offer).await;
+    let job = job.map_err(|failure| failure.pointing_to(place_of(world, &dispatcher.workload, None)))?;
+    dispatcher.wait_for(&job, "done").await?;
     if let Some(began) = world.fault.began {
         world.stage.note(format!("the first job after the fault is done {:.1} s after it", began.elapsed().as_secs_f64()));
     }
@@ -272,7 +229,7 @@ async fn a_new_job_completes(world: &mut World) -> Step {
 /// Checks the expiry time of the job's Redis stream, and again after three more entries.
 #[then(expr = "its stream has a time to live of at most {int} seconds, which later entries do not renew")]
 async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
-    let (workload, _) = dispatcher(world).await?;
+    let Dispatcher { workload, client, .. } = dispatcher(world).await?;
     world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
     if let Some(settings) = world.stage.stand_ins_of(&workload)?.iter().find(|key| key.kind == "ConfigMap") {
         return Err(Failure::absent(supply(settings)));
@@ -289,14 +246,12 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
     if let Some(wrong) = wrong {
         // The number of seconds that it was given, of which some have passed.
         let given = (first > 0).then(|| first / 1000..=first / 1000 + 60);
-        let place = place_of_dispatcher(world, given).await;
-        return Err(Failure::violated(wrong).pointing_to(place));
+        return Err(Failure::violated(wrong).pointing_to(place_of(world, &workload, given.as_ref())));
     }
     // XADD itself never renews it. Whoever writes the entries may: so it is the dispatcher's own later entries that are waited for.
     let asked = Instant::now();
     let length = world.command(&endpoint, &["XLEN", &job.stream]).await?;
     let before = length.as_i64().unwrap_or(0);
-    let client = world.client().await?;
     Until::within(ANSWER)
         .met::<_, Failure, _>(format!("three more entries in {} than {before}", job.stream), || async {
             let answer = client.command(&endpoint, &["XLEN", &job.stream]).await?;

@@ -5,10 +5,14 @@ pub(in crate::steps) mod confirm;
 pub(in crate::steps) mod edit;
 
 use crate::{
-    manifest::{ManifestSet, Roles, roles::Volume},
-    steps::{Failure, Step, stage::workload::Redis},
+    manifest::{ManifestSet, Roles, json, roles::Volume},
+    steps::{
+        Failure, Step,
+        stage::{Stage, workload::Redis},
+    },
 };
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// What makes a variant out of a set.
 type Change = fn(&mut ManifestSet) -> Step;
@@ -40,7 +44,7 @@ const NO_PERSISTENCE: &[(&str, &str)] = &[("save", ""), ("appendonly", "no"), ("
 const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
 
 /// Passes settings to Redis as its last options, which override its configuration file.
-fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
+pub(in crate::steps) fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
     let id = Redis::in_set(set, None)?.role.server.id;
     settings.iter().try_for_each(|(name, value)| edit::add_options(set, &id, edit::Program::Redis, &[&format!("--{name}"), value]))
 }
@@ -62,54 +66,26 @@ pub(in crate::steps) fn derive(name: &str, set: &ManifestSet) -> Step<ManifestSe
     Ok(derived)
 }
 
-/// The pod template of the only Redis.
-fn template(set: &mut ManifestSet) -> Step<&mut Value> {
-    let redis = Redis::in_set(set, None)?;
-    let (key, pointer) = (redis.workload, redis.template);
-    set.objects
-        .iter_mut()
-        .find(|object| object.key() == key)
-        .and_then(|object| object.json.pointer_mut(&pointer))
-        .ok_or_else(|| Failure::broken(format!("{key} has no pod template at {pointer}")))
+/// The pod spec of Redis.
+fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut Value> {
+    edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template))
 }
 
-/// What holds the data becomes an emptyDir: a claim, a directory of the node. Where nothing holds it, one is mounted there, since the
-/// document's *before* had one.
+/// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none, one is mounted.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    let data = redis.role.data.clone();
-    match &data.volume {
-        Volume::EmptyDir { .. } => return Ok(()),
-        Volume::Template { .. } => {
-            templates_become_empty_dirs(set, &redis);
-            return Ok(());
-        }
-        Volume::Container | Volume::Unknown { .. } => {
-            return mount(set, &redis, "redis-data", &json!({ "name": "redis-data", "emptyDir": {} }));
-        }
-        Volume::Claim { .. } | Volume::HostPath { .. } | Volume::Other { .. } => {}
+    let (id, data) = (&redis.role.server.id, &redis.role.data);
+    if matches!(data.volume, Volume::Container | Volume::Unknown { .. }) {
+        return mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} }));
     }
-    let name = set.get(&redis.workload).and_then(|object| object.str_at(&format!("{}/name", data.mount)).map(ToOwned::to_owned));
-    let held =
-        template(set)?["spec"]["volumes"].as_array_mut().into_iter().flatten().find(|volume| volume["name"].as_str() == name.as_deref());
-    let volume = held.ok_or_else(|| Failure::broken(format!("the volume under {} is not in its pod", data.dir)))?;
-    *volume = json!({ "name": name, "emptyDir": {} });
+    let name = edit::field(set, id, &data.mount)?["name"].clone();
+    if let Some(templates) = edit::field(set, id, "/spec")?.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut) {
+        templates.retain(|template| template["metadata"]["name"] != name);
+    }
+    if !matches!(data.volume, Volume::EmptyDir { .. }) {
+        edit::put(&mut pod_spec(set, &redis)?["volumes"], json!({ "name": name, "emptyDir": {} }));
+    }
     Ok(())
-}
-
-fn templates_become_empty_dirs(set: &mut ManifestSet, redis: &Redis) {
-    let Some(workload) = set.objects.iter_mut().find(|object| object.key() == redis.workload) else { return };
-    let Some(templates) = workload.json["spec"].as_object_mut().and_then(|spec| spec.shift_remove("volumeClaimTemplates")) else { return };
-    let volumes: Vec<Value> = templates
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|template| json!({ "name": template["metadata"]["name"], "emptyDir": {} }))
-        .collect();
-    match workload.json["spec"]["template"]["spec"]["volumes"].as_array_mut() {
-        Some(all) => all.extend(volumes),
-        None => workload.json["spec"]["template"]["spec"]["volumes"] = volumes.into(),
-    }
 }
 
 fn name_class(set: &mut ManifestSet, class: &str) -> Step {
@@ -117,7 +93,7 @@ fn name_class(set: &mut ManifestSet, class: &str) -> Step {
     let claim = set
         .objects
         .iter_mut()
-        .filter(|object| object.json["kind"] == "PersistentVolumeClaim" && object.namespace() == redis.workload.namespace)
+        .filter(|object| object.kind() == "PersistentVolumeClaim" && object.namespace() == redis.workload.namespace)
         .find(|object| redis.claim().is_none_or(|name| object.name() == name))
         .ok_or_else(|| Failure::violated_at(redis.role.data.place.clone(), "the set has no claim whose class could be named"))?;
     claim.json["spec"]["storageClassName"] = json!(class);
@@ -127,13 +103,10 @@ fn name_class(set: &mut ManifestSet, class: &str) -> Step {
 /// The document's one change, with what it needs to work: a group that may write, and never two Redis on one claim.
 fn persist(set: &mut ManifestSet) -> Step {
     persist_literally(set)?;
-    let key = Redis::in_set(set, None)?.workload;
-    let template = template(set)?;
-    template["spec"]["securityContext"]["fsGroup"] = json!(1000);
-    if let Some(object) = set.objects.iter_mut().find(|object| object.key() == key)
-        && object.json["kind"] == "Deployment"
-    {
-        object.json["spec"]["strategy"] = json!({ "type": "Recreate" });
+    let redis = Redis::in_set(set, None)?;
+    pod_spec(set, &redis)?["securityContext"]["fsGroup"] = json!(1000);
+    if redis.workload.kind == "Deployment" {
+        edit::field(set, &redis.role.server.id, "/spec")?["strategy"] = json!({ "type": "Recreate" });
     }
     Ok(())
 }
@@ -146,45 +119,22 @@ fn has_clients(set: &mut ManifestSet) -> Step {
     Err(Failure::absent("no workload connects to this Redis: the cache has no client"))
 }
 
-/// Mounts a volume at the data directory of Redis, in the place of what is mounted there now.
-fn mount(set: &mut ManifestSet, redis: &Redis, name: &str, volume: &Value) -> Step {
-    let template = template(set)?;
-    let volumes = &mut template["spec"]["volumes"];
-    match volumes.as_array_mut() {
-        Some(volumes) => {
-            volumes.retain(|volume| volume["name"] != name);
-            volumes.push(volume.clone());
-        }
-        None => *volumes = json!([volume]),
+/// Mounts a volume at the data directory of Redis, in place of what is mounted there.
+fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
+    let (id, directory) = (&redis.role.server.id, redis.role.data.dir.as_str());
+    let mounts = &mut edit::field(set, id, &id.pointer)?["volumeMounts"];
+    if let Some(mounts) = mounts.as_array_mut() {
+        mounts.retain(|mount| json::text(mount, "/mountPath").trim_end_matches('/') != directory);
     }
-    let directory = redis.role.data.dir.as_str();
-    let container = container(template, redis)?;
-    let mount = json!({ "name": name, "mountPath": directory });
-    match container["volumeMounts"].as_array_mut() {
-        Some(mounts) => {
-            mounts.retain(|mount| {
-                mount["name"] != name && mount["mountPath"].as_str().map(|path| path.trim_end_matches('/')) != Some(directory)
-            });
-            mounts.push(mount);
-        }
-        None => container["volumeMounts"] = json!([mount]),
-    }
+    edit::put(mounts, json!({ "name": volume["name"], "mountPath": directory }));
+    edit::put(&mut pod_spec(set, redis)?["volumes"], volume);
     Ok(())
-}
-
-/// The container of Redis in its template.
-fn container<'set>(template: &'set mut Value, redis: &Redis) -> Step<&'set mut Value> {
-    template["spec"]["containers"]
-        .as_array_mut()
-        .and_then(|containers| containers.iter_mut().find(|container| container["name"] == redis.container.as_str()))
-        .ok_or_else(|| Failure::broken("the container of Redis is not in its template"))
 }
 
 /// The document's one change and nothing else: `--appendonly yes` and a claim.
 pub(in crate::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    let claim = json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } });
-    mount(set, &redis, "redis-data", &claim)?;
+    mount(set, &redis, json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } }))?;
     configure(set, &[("appendonly", "yes")])?;
     set.add(json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
@@ -192,6 +142,17 @@ pub(in crate::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
         "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
     }));
     Ok(())
+}
+
+impl Stage {
+    /// Applies the variant with this name after one more change. Later steps see the changed manifests.
+    pub(in crate::steps) async fn apply_changed(&mut self, name: &str, change: impl FnOnce(&Self, &mut ManifestSet) -> Step) -> Step {
+        let mut set = self.take_set(name).await?.as_ref().clone();
+        change(self, &mut set)?;
+        let set = Arc::new(set);
+        self.keep_set(Arc::clone(&set));
+        self.apply(&set.objects).await
+    }
 }
 
 #[cfg(test)]

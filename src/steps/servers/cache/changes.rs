@@ -3,7 +3,7 @@
 use super::Service;
 use crate::{
     steps::{Failure, Step, World},
-    traffic::HttpRequest,
+    traffic::Limits,
     wait::{Look, Until, pause},
 };
 use cucumber::{given, then};
@@ -33,12 +33,7 @@ async fn things_change(world: &mut World) -> Step {
     let services = world.services().await?;
     let of = services.len();
     for (number, service) in services.iter().enumerate() {
-        let request = HttpRequest { method: "POST".into(), url: format!("{}/watch/{number}/{of}", service.url), ..HttpRequest::default() };
-        match service.client.http(&request).await? {
-            Ok(answer) if answer.status == 202 => {}
-            Ok(answer) => return Err(Failure::broken(format!("{service} begins with nothing: status {}", answer.status))),
-            Err(reason) => return Err(Failure::broken(format!("{service} begins with nothing: {reason}"))),
-        }
+        service.request("POST", &format!("/watch/{number}/{of}"), Limits::PATIENT).await?.map_err(Failure::broken)?;
     }
     Ok(())
 }

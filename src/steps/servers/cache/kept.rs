@@ -2,7 +2,7 @@
 
 use super::Thing;
 use crate::{
-    steps::{Failure, Step, World},
+    steps::{Failure, Step, World, phrase::rows},
     traffic::{Answer, Bytes, Value},
 };
 use cucumber::{gherkin, then, when};
@@ -78,8 +78,8 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
 /// Checks how long Redis keeps each kind of item. Needs a table with the columns `what` and `seconds`.
 #[then("they are kept there as listed")]
 async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
-    let rows = step.table.as_ref().map(|table| &table.rows[..]).unwrap_or_default();
-    let [header, rows @ ..] = rows else { return Err(Failure::broken("this step needs a table")) };
+    let mut rows = rows(step)?;
+    let header = rows.remove(0);
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
         return Err(Failure::broken("the table has a row for each kind, with the columns what and seconds"));
     }

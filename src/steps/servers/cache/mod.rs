@@ -72,19 +72,40 @@ struct Thing {
 }
 
 impl Service {
-    /// What it answers; the inner error is in which words it does not.
-    async fn ask<T: DeserializeOwned>(&self, method: &str, path: &str, limits: Limits) -> Step<Result<T, String>> {
+    /// The body of its answer. The inner error says why there is none.
+    async fn request(&self, method: &str, path: &str, limits: Limits) -> Step<Result<Vec<u8>, String>> {
         let request = HttpRequest { method: method.into(), url: format!("{}{path}", self.url), limits, ..HttpRequest::default() };
-        let answer = match self.client.http(&request).await? {
-            Ok(answer) if (200..300).contains(&answer.status) => answer,
-            // Somebody's own program may be a good client, and still nobody can put it to work.
+        Ok(match self.client.http(&request).await? {
+            Ok(answer) if (200..300).contains(&answer.status) => Ok(answer.body),
+            // The user's own program may be a good client without the HTTP API of the example.
             Ok(answer) if answer.status == 404 => {
                 return Err(Failure::skipped(format!("{self} is no client that scenarios can put to work: it does not know {path}")));
             }
-            Ok(answer) => return Ok(Err(format!("{self} answers {path} with {}", answer.status))),
-            Err(reason) => return Ok(Err(format!("{self} does not answer: {reason}"))),
+            Ok(answer) => Err(format!("{self} answers {path} with {}", answer.status)),
+            Err(reason) => Err(format!("{self} does not answer: {reason}")),
+        })
+    }
+
+    /// The same for an answer in JSON.
+    async fn ask<T: DeserializeOwned>(&self, method: &str, path: &str, limits: Limits) -> Step<Result<T, String>> {
+        match self.request(method, path, limits).await? {
+            Ok(body) => {
+                serde_json::from_slice(&body).map(Ok).map_err(|error| Failure::broken(format!("{self} answers {path} otherwise: {error}")))
+            }
+            Err(reason) => Ok(Err(reason)),
+        }
+    }
+
+    /// Waits until the state of its connection to Redis meets the condition.
+    async fn wait_until(&self, timeout: Duration, what: &str, condition: impl Fn(&Way) -> bool) -> Step<Way> {
+        let poll = || async {
+            Ok(match self.ask::<Way>("GET", "/redis", Limits::PATIENT).await? {
+                Ok(way) if condition(&way) => Look::Ready(way),
+                Ok(way) => Look::NotYet(format!("{} attempts to connect; {}", way.attempts, way.reason.unwrap_or_default())),
+                Err(reason) => Look::NotYet(reason),
+            })
         };
-        serde_json::from_slice(&answer.body).map(Ok).map_err(|error| Failure::broken(format!("{self} answers {path} otherwise: {error}")))
+        Until::within(timeout).every(Duration::from_millis(100)).met(format!("{self} to {what}"), poll).await
     }
 
     /// The same for what must be answered.
@@ -181,15 +202,7 @@ impl World {
 #[then("every client uses the cache")]
 async fn every_client_uses_the_cache(world: &mut World) -> Step {
     for service in world.services().await? {
-        Until::within(world.stage.patience())
-            .met::<_, Failure, _>(format!("{service} to use Redis"), || async {
-                Ok(match service.ask::<Way>("GET", "/redis", Limits::PATIENT).await? {
-                    Ok(way) if way.is_used => Look::Ready(()),
-                    Ok(way) => Look::NotYet(format!("{} attempts to connect; {}", way.attempts, way.reason.unwrap_or_default())),
-                    Err(reason) => Look::NotYet(reason),
-                })
-            })
-            .await?;
+        service.wait_until(world.stage.patience(), "use Redis", |way| way.is_used).await?;
     }
     Ok(())
 }

@@ -4,8 +4,6 @@ use super::{Service, Way, has_not_ended};
 use crate::{
     steps::{Failure, Step, World},
     survival::run::{FaultKind, Run},
-    traffic::Limits,
-    wait::{Look, Until},
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
@@ -36,19 +34,9 @@ async fn each_answers_without_it(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
     let (services, target) = (world.services().await?, world.stage.target().await?);
     for service in services {
-        let way = Until::within(world.stage.patience())
-            .met::<_, Failure, _>(format!("{service} to go on without Redis"), || async {
-                Ok(match service.ask::<Way>("GET", "/redis", Limits::PATIENT).await? {
-                    Ok(way) if way.gave_up_after > 0 => Look::Ready(way),
-                    Ok(way) => Look::NotYet(format!("{} attempts to connect", way.attempts)),
-                    Err(reason) => {
-                        target.get(&service.pod).await?.iter().try_for_each(has_not_ended)?;
-                        Look::NotYet(reason)
-                    }
-                })
-            })
-            .await
-            .map_err(|failure| failure.pointing_to(place.clone()))?;
+        let way = service.wait_until(world.stage.patience(), "go on without Redis", |way| way.gave_up_after > 0).await;
+        target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(|failure| failure.pointing_to(place.clone()))?;
+        let way = way.map_err(|failure| failure.pointing_to(place.clone()))?;
         if way.gave_up_after != attempts {
             return Err(Failure::violated(format!("{service} went on after {} attempts", way.gave_up_after)).pointing_to(place));
         }
@@ -104,15 +92,7 @@ async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
         return Err(Failure::broken(format!("{service} has an answer from a frozen Redis")));
     }
     let limit = Duration::from_millis(wanted) * 2 + SLACK;
-    let connection = Until::within(limit)
-        .every(Duration::from_millis(100))
-        .met::<_, Failure, _>(format!("{service} to give up an attempt to connect"), || async {
-            Ok(match service.ask::<Way>("GET", "/redis", Limits::PATIENT).await? {
-                Ok(Way { attempts, last_failure_ms: Some(took), .. }) if attempts > before.attempts => Look::Ready(took),
-                Ok(way) => Look::NotYet(format!("{} attempts", way.attempts)),
-                Err(reason) => Look::NotYet(reason),
-            })
-        })
-        .await?;
-    Ok((thing.took_ms, connection))
+    let has_failed = |way: &Way| way.last_failure_ms.is_some() && way.attempts > before.attempts;
+    let way = service.wait_until(limit, "give up an attempt to connect", has_failed).await?;
+    Ok((thing.took_ms, way.last_failure_ms.unwrap_or_default()))
 }

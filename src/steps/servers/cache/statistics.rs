@@ -5,7 +5,7 @@ use crate::{
     manifest::Place,
     monitoring::{OF_THE_CLIENT, Sample},
     steps::{Failure, Step, World},
-    traffic::HttpRequest,
+    traffic::Limits,
     wait::{Look, Until},
 };
 use cucumber::then;
@@ -22,12 +22,8 @@ struct Scrape(Vec<Sample>);
 
 impl Scrape {
     async fn of(service: &Service) -> Step<Self> {
-        let request = HttpRequest { url: format!("{}/metrics", service.url), ..HttpRequest::default() };
-        let answer = service.client.http(&request).await?.map_err(|reason| Failure::violated(format!("{service}: {reason}")))?;
-        let text = String::from_utf8_lossy(&answer.body);
-        if answer.status != 200 {
-            return Err(Failure::violated(format!("{service} answers /metrics with {}", answer.status)));
-        }
+        let body = service.request("GET", "/metrics", Limits::PATIENT).await?.map_err(Failure::violated)?;
+        let text = String::from_utf8_lossy(&body);
         Sample::all(&text).map(Self).map_err(|line| Failure::violated(format!("{service} shows a line that is no metric: {line}")))
     }
 

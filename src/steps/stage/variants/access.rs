@@ -65,7 +65,7 @@ pub(super) fn restrict_network(set: &mut ManifestSet) -> Step {
         peer
     };
     let peers: Vec<Value> = client_workloads(set, &redis)?.iter().map(peer).collect();
-    let labels = super::template(set)?["metadata"]["labels"].clone();
+    let labels = field(set, &redis.role.server.id, &redis.template)?["metadata"]["labels"].clone();
     set.add(json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
         "metadata": { "name": "redis-conformance-restricted", "namespace": redis.workload.namespace },
