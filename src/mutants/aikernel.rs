@@ -2,9 +2,8 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, file, object, option, remove, set, set_in_redis, text, without},
+    change::{CONTAINER, add_variable, file, object, option, push, remove, set, set_in_redis, text, without},
 };
-use crate::manifest::ManifestSet;
 use serde_json::json;
 
 /// All of them.
@@ -119,15 +118,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-10",
         what: "anti-affinity is preferred, not required",
         change: Change::Objects(|all| {
-            let affinity = "/spec/template/spec/affinity/podAntiAffinity";
-            let redis = object(all, "StatefulSet", "redis");
-            let Some(term) = redis
-                .as_ref()
-                .and_then(|redis| redis.pointer(&format!("{affinity}/requiredDuringSchedulingIgnoredDuringExecution/0")).cloned())
-            else {
-                return false;
-            };
-            set(redis, affinity, json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": term }] }))
+            let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": { "matchLabels": { "app": "redis" } } });
+            let rules = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": term }] });
+            set(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity/podAntiAffinity", rules)
         }),
         killer: Killer { step: "a Redis waits for a node of its own", message: "two on one" },
     },
@@ -150,13 +143,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-12",
         what: "the data lies on an emptyDir",
         change: Change::Objects(|all| {
-            let redis = object(all, "StatefulSet", "redis");
-            let Some(redis) = redis else { return false };
-            let Some(volumes) = redis.pointer_mut("/spec/template/spec/volumes").and_then(serde_json::Value::as_array_mut) else {
-                return false;
-            };
-            volumes.push(json!({ "name": "data", "emptyDir": {} }));
-            remove(Some(redis), "/spec/volumeClaimTemplates")
+            push(object(all, "StatefulSet", "redis"), "/spec/template/spec/volumes", json!({ "name": "data", "emptyDir": {} }))
+                && remove(object(all, "StatefulSet", "redis"), "/spec/volumeClaimTemplates")
         }),
         killer: Killer { step: "each Redis has a claim of its own", message: "keeps its data on no claim" },
     },
@@ -327,7 +315,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "old-texts-stay",
         guarantee: "HA-24",
         what: "clients do not take out of the cache what they change",
-        change: Change::Objects(|all| invalidation(all, "never")),
+        change: Change::Objects(|all| add_variable(all, "catalog-api", "INVALIDATION", "never")),
         killer: Killer { step: "every client sees each change within 5 seconds", message: "the last after" },
     },
     Mutant {
@@ -427,11 +415,3 @@ pub(super) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "every series that the dashboard asks for", message: "redis_connected_client{" },
     },
 ];
-
-/// What the clients that ask each Redis for the master do about a change.
-fn invalidation(all: &mut ManifestSet, manner: &str) -> bool {
-    let client = object(all, "Deployment", "catalog-api");
-    let Some(variables) = client.and_then(|client| client.pointer_mut(&format!("{CONTAINER}/env"))?.as_array_mut()) else { return false };
-    variables.push(json!({ "name": "INVALIDATION", "value": manner }));
-    true
-}

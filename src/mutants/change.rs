@@ -36,6 +36,16 @@ pub(super) fn set(value: Option<&mut Value>, pointer: &str, to: Value) -> bool {
     value.filter(has_parent).is_some_and(|value| pointer::set(value, pointer, to))
 }
 
+/// Appends to a list; `false` where there is none.
+pub(super) fn push(value: Option<&mut Value>, pointer: &str, item: Value) -> bool {
+    value.and_then(|value| value.pointer_mut(pointer)?.as_array_mut()).map(|list| list.push(item)).is_some()
+}
+
+/// Gives the first container of a Deployment one more variable.
+pub(super) fn add_variable(set: &mut ManifestSet, deployment: &str, name: &str, value: &str) -> bool {
+    push(object(set, "Deployment", deployment), &format!("{CONTAINER}/env"), json!({ "name": name, "value": value }))
+}
+
 /// Replaces a part of a field's text; `false` where it is not in it.
 pub(super) fn text(value: Option<&mut Value>, pointer: &str, from: &str, to: &str) -> bool {
     let Some(Value::String(text)) = value.and_then(|value| value.pointer_mut(pointer)) else { return false };

@@ -2,7 +2,7 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{claim_becomes_empty_dir, more_options, object, option, redis_workload, set, set_in_redis, with, without},
+    change::{CONTAINER, claim_becomes_empty_dir, more_options, object, option, push, redis_workload, set, set_in_redis, with, without},
 };
 use serde_json::json;
 
@@ -45,15 +45,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P2",
         what: "an emptyDir is mounted at /data/appendonlydir, below the claim",
         change: Change::Objects(|all| {
-            let spec = redis_workload(all).and_then(|redis| redis.pointer_mut("/spec/template/spec"));
-            let Some(spec) = spec else { return false };
-            let Some(mounts) = spec.pointer_mut("/containers/0/volumeMounts").and_then(|mounts| mounts.as_array_mut()) else {
-                return false;
-            };
-            mounts.push(json!({ "name": "files", "mountPath": "/data/appendonlydir" }));
-            let Some(volumes) = spec.pointer_mut("/volumes").and_then(|volumes| volumes.as_array_mut()) else { return false };
-            volumes.push(json!({ "name": "files", "emptyDir": {} }));
-            true
+            push(redis_workload(all), &format!("{CONTAINER}/volumeMounts"), json!({ "name": "files", "mountPath": "/data/appendonlydir" }))
+                && push(redis_workload(all), "/spec/template/spec/volumes", json!({ "name": "files", "emptyDir": {} }))
         }),
         killer: Killer { step: "Redis mounts the claim", message: "/data/appendonlydir" },
     },

@@ -2,7 +2,7 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, claim_becomes_empty_dir, object, option, redis_workload, set, text},
+    change::{CONTAINER, add_variable, claim_becomes_empty_dir, object, option, redis_workload, set, text},
 };
 use crate::manifest::{ManifestSet, Object};
 use serde_json::json;
@@ -108,14 +108,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "service-that-forgets",
         guarantee: "MCP-S8",
         what: "the restarted service loads nothing from Redis",
-        change: Change::Objects(|all| {
-            let service = object(all, "Deployment", "mcp-postgres-server-new");
-            let variables = service.and_then(|service| service.pointer_mut(&format!("{CONTAINER}/env"))?.as_array_mut());
-            variables.is_some_and(|variables| {
-                variables.push(json!({ "name": "MISTAKE", "value": "forgets" }));
-                true
-            })
-        }),
+        change: Change::Objects(|all| add_variable(all, "mcp-postgres-server-new", "MISTAKE", "forgets")),
         killer: Killer { step: "works for the tenant \"acme\" as before", message: "does not know" },
     },
     Mutant {

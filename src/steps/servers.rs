@@ -110,14 +110,13 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
     world.stage.needs_real_databases()?;
-    let all: Vec<Server> = world.stage.databases()?.into_iter().filter(|server| server.database.is_some()).collect();
+    let all: Vec<(u64, Server)> = world.stage.databases()?.into_iter().filter_map(|server| Some((server.database?, server))).collect();
     if all.len() < 2 {
         let few = if all.is_empty() { "no server has" } else { "only one server has" };
         return Err(Failure::absent(format!("{few} a database number, and isolation needs two")));
     }
-    let servers: Vec<(String, u64)> =
-        all.iter().filter_map(|server| server.database.map(|number| (server.workload.key().name, number))).collect();
-    for ((server, database), words) in servers.iter().zip(&all) {
+    for (database, words) in &all {
+        let server = words.workload.name();
         // As the server itself would: by its own words, and from its namespace.
         let Where { host, port, password } = words.redis.clone();
         let mut host = host.unwrap_or_else(|| "redis".into());
@@ -138,7 +137,7 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
             }
         }
     }
-    world.data.servers = servers;
+    world.data.servers = all.iter().map(|(database, server)| (server.workload.name().to_owned(), *database)).collect();
     Ok(())
 }
 
@@ -157,11 +156,8 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
         if own != 20 {
             return Err(Failure::violated(format!("{server} sees {own} of its own 20 keys in database {database}")));
         }
-        let foreign = servers
-            .iter()
-            .filter(|(other, _)| other != server)
-            .find_map(|(other, _)| keys.iter().find(|key| key.starts_with(&format!("{other}:"))));
-        if let Some(key) = foreign {
+        let is_foreign = |key: &&&str| servers.iter().any(|(other, _)| other != server && key.starts_with(&format!("{other}:")));
+        if let Some(key) = keys.iter().find(is_foreign) {
             let places = world.stage.databases()?.into_iter().filter(|other| other.database == Some(*database));
             return Err(
                 Failure::violated(format!("{server} sees {key} in database {database}")).standing_at(places.map(|other| other.place))

@@ -15,19 +15,13 @@ const OURS: &str = "redis-conformance-client";
 pub(in crate::steps) async fn admit_clients(target: &dyn Target, namespace: &str) -> Step<bool> {
     let policies = target.list("NetworkPolicy", Some(namespace)).await?;
     let (ours, theirs): (Vec<&Value>, Vec<&Value>) = policies.iter().partition(|policy| name(policy).ends_with(OURS));
-    let past_some = !theirs.is_empty();
-    let new: Vec<Object> = theirs
-        .into_iter()
-        .flat_map(beside)
-        .filter(|policy| {
-            !ours.iter().any(|known| name(known) == name(policy) && known["spec"]["podSelector"] == policy["spec"]["podSelector"])
-        })
-        .map(|policy| Object::made(policy, Place::default()))
-        .collect();
+    let exists = |new: &Value| ours.iter().any(|old| name(old) == name(new) && old["spec"]["podSelector"] == new["spec"]["podSelector"]);
+    let missing = theirs.iter().flat_map(|policy| beside(policy)).filter(|policy| !exists(policy));
+    let new: Vec<Object> = missing.map(|policy| Object::made(policy, Place::default())).collect();
     if !new.is_empty() {
         target.apply(&new).await?;
     }
-    Ok(past_some)
+    Ok(!theirs.is_empty())
 }
 
 /// Opens the way to a pod of ours with these labels. It plays a service outside the cluster, about which the policies say nothing.

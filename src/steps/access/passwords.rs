@@ -44,14 +44,10 @@ impl Stage {
         if let Some(known) = known.filter(|known| self.applied().is_ok() || found.iter().any(|source| source.value == known.trim())) {
             found.retain(|source| source.value == known.trim());
         }
-        // The others may be a user's name, a certificate, or a file that quotes the password.
-        found.sort_by_key(|source| (!source.key.to_lowercase().contains("pass"), source.value.len()));
-        if let [first, others @ ..] = &found[..]
-            && others.iter().any(|other| {
-                !other.value.contains(&first.value)
-                    && other.key.to_lowercase().contains("pass") == first.key.to_lowercase().contains("pass")
-            })
-        {
+        // The others may be a user's name, a certificate, the Sentinels' password, or a file that quotes the password.
+        let rank = |source: &Source| (!source.key.to_lowercase().contains("pass"), source.key.to_lowercase().contains("sentinel"));
+        found.sort_by_key(|source| (rank(source), source.value.len()));
+        if found.iter().any(|other| rank(other) == rank(&found[0]) && !other.value.contains(&found[0].value)) {
             return Err(Failure::skipped(format!("the manifests do not show which of {} Secret keys is the password", found.len())));
         }
         let missing = || Failure::violated("the password comes from no Secret").pointing_to(self.place_of_setting(&["requirepass"]));

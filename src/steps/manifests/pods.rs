@@ -6,7 +6,7 @@ use crate::{
         Failure, Step, World,
         stage::{
             Stage,
-            live::{is_of, makes},
+            live::{describe, is_of},
             obstacles::nothing_stands_for,
         },
     },
@@ -66,42 +66,20 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
         .on(target.changes())
         .met::<_, Failure, _>("every workload to have its pods", || async {
             for key in &workloads {
-                let pods = target.list("Pod", Some(&key.namespace)).await?;
-                let own: Vec<&Value> = pods.iter().filter(|pod| is_of(pod, key)).collect();
-                // An event tells of the past: a pod whose containers were taken up since has what it asks for.
-                if !own.is_empty() && own.iter().all(|pod| was_tried(pod)) {
+                let mut own = target.list("Pod", Some(&key.namespace)).await?;
+                own.retain(|pod| is_of(pod, key));
+                if !own.is_empty() && own.iter().all(was_tried) {
                     continue;
                 }
-                let events = target.list("Event", Some(&key.namespace)).await?;
-                let about = |event: &&Value| {
-                    let involved = &event["involvedObject"];
-                    match involved["kind"].as_str() {
-                        Some("Pod") => own.iter().any(|pod| involved["name"] == pod["metadata"]["name"]),
-                        _ => makes(key, involved),
-                    }
-                };
-                let words = |event: &Value| event["message"].as_str().unwrap_or_default().to_owned();
-                if let Some(event) = events.iter().filter(about).find(|event| tells_what_is_missing(event)) {
-                    return Err(Failure::violated(format!("{key}: {}", words(event))));
-                }
-                let told = events.iter().rfind(about).map_or_else(|| "no event".into(), words);
-                if own.is_empty() {
-                    // A target may make no pod of which no container could run: then nothing shows what it would have lacked.
-                    let left_out = applied.without_program.iter().find(|without| without.owner == *key);
-                    if let Some(without) = left_out
-                        && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0)
-                    {
-                        return Err(nothing_stands_for(without, &without.container));
-                    }
-                    return Ok(Look::NotYet(format!("{key} has no pod: {told}")));
-                }
-                // Behind an init container that was not started no other one shows what it lacks.
-                let init = own.iter().flat_map(|pod| json::list(pod, "/status/initContainerStatuses")).filter(|status| lacks_image(status));
-                if let Some(without) = init.filter_map(|status| applied.left_out(key, json::text(status, "/name"))).next() {
+                // A target may make no pod of which no container can run. Behind an init container that was not started, no other one starts.
+                let is_idle = own.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
+                let idle = applied.without_program.iter().find(|without| is_idle && without.owner == *key);
+                let mut init =
+                    own.iter().flat_map(|pod| json::list(pod, "/status/initContainerStatuses")).filter(|status| lacks_image(status));
+                if let Some(without) = idle.or_else(|| init.find_map(|status| applied.left_out(key, json::text(status, "/name")))) {
                     return Err(nothing_stands_for(without, &without.container));
                 }
-                // A pod that its kubelet has not tried to start yet has not shown what it lacks.
-                return Ok(Look::NotYet(format!("{key} has a pod that was not started: {told}")));
+                return Ok(Look::NotYet(describe(&own, &target.list("Event", Some(&key.namespace)).await?, key)));
             }
             Ok(Look::Ready(()))
         })
@@ -124,16 +102,6 @@ fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
         )),
         None => Ok(()),
     }
-}
-
-/// Whether the event says that the pod asks for what is not there. Whatever else keeps one from being made or started may pass, such as a
-/// cache that is late: controllers and kubelets try again.
-fn tells_what_is_missing(event: &Value) -> bool {
-    let message = event["message"].as_str().unwrap_or_default();
-    // An image that is not found is told under the same reason.
-    matches!(event["reason"].as_str(), Some("FailedCreate" | "FailedMount" | "Failed"))
-        && message.contains("not found")
-        && !message.starts_with("Failed to pull image")
 }
 
 /// Whether the kubelet has taken up every container of the pod: it runs, has ended, or waits for its image or after an end.
@@ -166,25 +134,5 @@ mod tests {
         let pod = json!({ "spec": { "containers": [{}] }, "status": { "containerStatuses": [{ "state": state }] } });
         assert_eq!(was_tried(&pod), tried);
         assert!(!was_tried(&json!({ "spec": { "containers": [{}] } })), "no status yet");
-    }
-
-    #[rstest::rstest]
-    #[case("FailedMount", "MountVolume.SetUp failed for volume \"config\" : configmap \"dispatcher\" not found", true)]
-    #[case(
-        "FailedMount",
-        "MountVolume.SetUp failed for volume \"token\" : failed to sync configmap cache: timed out waiting for the condition",
-        false
-    )]
-    #[case("Failed", "Error: configmap \"dispatcher\" not found", true)]
-    #[case("Failed", "Failed to pull image \"dispatcher:1\": not found", false)]
-    #[case("FailedCreate", "Error creating: pods \"a\" is forbidden: exceeded quota", false)]
-    #[case(
-        "FailedCreate",
-        "Error creating: pods \"a\" is forbidden: error looking up service account n/a: serviceaccount \"a\" not found",
-        true
-    )]
-    #[case("FailedScheduling", "persistentvolumeclaim \"data\" not found", false)]
-    fn what_is_tried_again_tells_of_nothing_missing(#[case] reason: &str, #[case] message: &str, #[case] missing: bool) {
-        assert_eq!(tells_what_is_missing(&json!({ "reason": reason, "message": message })), missing);
     }
 }

@@ -10,21 +10,12 @@ use super::{
 use crate::{
     fault,
     fault::{Deletion, key_of},
-    steps::{Failure, Step, World, stage::Stage},
+    steps::{Failure, Step, World},
     target::Kill,
     wait::{Look, Until},
 };
 use cucumber::when;
 use serde_json::{Map, Value, json};
-
-impl Stage {
-    /// So many pods of Redis from now on.
-    async fn scale_redis(&mut self, replicas: u64) -> Step {
-        let (target, redis) = (self.target().await?, self.redis()?);
-        target.patch(&redis.workload, &json!({ "spec": { "replicas": replicas } })).await?;
-        Ok(())
-    }
-}
 
 impl World {
     /// Restarts each server with these additional variables, and waits until only its new pod runs.
@@ -141,7 +132,7 @@ async fn redis_is_away(world: &mut World) -> Step {
         world.data.tenants.log_lengths.insert(container, length);
     }
     world.a_fault_begins("Redis is scaled to nothing");
-    world.stage.scale_redis(0).await?;
+    target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
     Until::within(world.stage.grace()? + world.stage.patience())
         .on(target.changes())
         .met::<_, Failure, _>("no pod of Redis", || async {
@@ -154,7 +145,7 @@ async fn redis_is_away(world: &mut World) -> Step {
 /// Scales Redis back to one replica and waits until it is ready.
 #[when("Redis is there again")]
 async fn redis_is_there_again(world: &mut World) -> Step {
-    world.stage.scale_redis(1).await?;
+    world.stage.target().await?.patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } })).await?;
     world.redis_becomes_ready(None).await?;
     world.a_fault_is_healed("Redis is there again");
     Ok(())
