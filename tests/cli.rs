@@ -116,7 +116,7 @@ fn colour_is_for_terminals_and_for_those_who_ask() {
 fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
     let listed = text(&run(&["steps"]).stdout);
     let first: Vec<&str> = listed.lines().take(3).collect();
-    assert_eq!(first[..2], ["Starting Redis", "  Given Redis runs from the manifests"], "{listed}");
+    assert_eq!(first[..2], ["Start", "  Given Redis runs"], "{listed}");
     assert!(first[2].starts_with("      Applies the manifests"), "{listed}");
     assert!(!listed.contains(".rs:"), "{listed}");
     let places = text(&run(&["steps", "--places"]).stdout);

@@ -144,9 +144,9 @@ fn every_promised_guarantee_has_a_mutant_and_every_mutant_a_scenario_that_can_ki
 
 /// Phrases that touch everything on the same cluster.
 const DISTURBING: &[&str] = &[
-    "the node that runs Redis is lost",
-    "the node that runs Redis is drained",
-    "the node that runs the master is lost",
+    "the node of Redis is lost",
+    "the node of Redis is drained",
+    "the node of the master is lost",
     "the nodes that run Redis are drained, one after the other",
     "only 2 nodes take pods",
     "the whole cluster is stopped and started",
@@ -201,7 +201,7 @@ fn who_shares_a_deployment_starts_from_the_same_manifests_and_leaves_what_others
             continue;
         }
         let first = scenario.steps.first().map(|step| step.value.as_str());
-        assert_eq!(first, Some("Redis runs from the manifests"), "{}: others look at what this one starts", scenario.place);
+        assert_eq!(first, Some("Redis runs"), "{}: others look at what this one starts", scenario.place);
         let acts = scenario.steps.iter().skip(1).filter(|step| step.ty != StepType::Then);
         for step in acts {
             assert!(is_harmless(step), "{}: {:?} changes what others look at", scenario.place, step.value);

@@ -12,7 +12,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @shared
     Scenario Outline: the running Redis has <setting> "<value>"
-      Given Redis runs from the manifests
+      Given Redis runs
       Then Redis answers CONFIG GET "<setting>" with "<value>"
 
       Examples:
@@ -35,11 +35,11 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @long @waits
     Scenario: 20,000 writes, the time of the default rule, and a SIGTERM leave no file
-      Given Redis runs from the manifests
+      Given Redis runs
       When 20000 keys are written
       And the 60 seconds of the default save rule have passed
       Then the data directory is empty
-      When the Redis container is terminated
+      When Redis is terminated
       Then the log of the ended Redis tells that it saved nothing
 
   @BUS-4
@@ -48,11 +48,11 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @demo
     Scenario Outline: the Redis pod is <ended>
-      Given Redis runs from the manifests
-      And clients have written streams with groups and pending entries
-      When the Redis pod is <ended>
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is lost
+      Given Redis runs
+      And clients have written streams
+      When Redis is <ended>
+      Then Redis is ready within 60 seconds
+      And all acknowledged writes are lost
 
       Examples:
         | ended   |
@@ -65,24 +65,24 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @demo
     Scenario: a job in flight is reported lost, a later one completes
-      Given Redis runs from the manifests
+      Given Redis runs
       And the dispatcher is ready
       And a job is in flight
-      When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
+      When Redis is deleted
+      Then Redis is ready within 60 seconds
       And the job in flight is reported lost
       And a new job completes
 
     Scenario: the way to Redis is cut for a while, which is no restart
-      Given Redis runs from the manifests
-      And clients have written streams with groups and pending entries
+      Given Redis runs
+      And clients have written streams
       And the dispatcher is ready
       And a job is in flight
-      When Redis is cut off from every other pod
+      When Redis is isolated
       And a job is submitted in vain
-      And the way to Redis is open again
+      And the fault is healed
       Then Redis was not restarted
-      And every acknowledged write is still there
+      And no acknowledged writes are lost
       And a new job completes
 
   @BUS-6
@@ -96,7 +96,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @long
     Scenario: a full store under churn and with 64 MB of output buffers is not killed for memory
-      Given Redis runs from the manifests
+      Given Redis runs
       And memory limits are enforced
       When the store is filled, fragmented, and clients hold 64 MB of unread replies
       Then Redis was not killed for memory
@@ -113,11 +113,11 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @long @waits
     Scenario: a frozen Redis leaves the Service and is restarted in time
-      Given Redis runs from the manifests
+      Given Redis runs
       When Redis is frozen
       Then it leaves the Service within the time that its readiness probe gives
       And it is restarted within the time that its liveness probe and grace period give
-      And Redis is ready again within 60 seconds
+      And Redis is ready within 60 seconds
 
   @BUS-8
   Rule: Redis runs as user 999, never as root, and cannot gain privileges
@@ -125,7 +125,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @shared
     Scenario: the process has that user and no way up
-      Given Redis runs from the manifests
+      Given Redis runs
       And users are kept apart
       Then the process of Redis runs as user 999
       And it cannot gain privileges
@@ -148,7 +148,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @shared
     Scenario Outline: <host> answers from another pod
-      Given Redis runs from the manifests
+      Given Redis runs
       Then PING from a client pod to "<host>" port 6379 is answered with PONG
 
       Examples:
@@ -158,7 +158,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @shared
     Scenario: the secret's address answers
-      Given Redis runs from the manifests
+      Given Redis runs
       Then the key "redis-url" of the secret "agentsmith-secrets" is "redis://redis:6379"
       And PING from a client pod to that address is answered with PONG
 
@@ -167,14 +167,14 @@ Feature: Redis as the ephemeral message bus of agentsmith
     Section "maxmemory-policy: allkeys-lru". "Old stream entries are evicted" is refuted: whole keys are.
 
     Scenario: idle keys are the large majority of what is evicted
-      Given Redis runs from the manifests
+      Given Redis runs
       When keys are written until more than 1000 have been evicted, while half of the keys are read again and again
       Then no write was refused
       And at least 80 percent of the evicted keys had been idle
       And used memory stays within maxmemory and one write
 
     Scenario: a stream loses no single entry
-      Given Redis runs from the manifests
+      Given Redis runs
       When streams are written until more than 1000 keys have been evicted
       Then each stream is whole or gone
 
@@ -184,14 +184,14 @@ Feature: Redis as the ephemeral message bus of agentsmith
 
     @shared
     Scenario: the time to live is set with the first entry and kept by the later ones
-      Given Redis runs from the manifests
+      Given Redis runs
       And the dispatcher is ready
       When a job is in flight
       Then its stream has a time to live of at most 7200 seconds, which later entries do not renew
 
     @shared
     Scenario: the stream is gone when the job is done
-      Given Redis runs from the manifests
+      Given Redis runs
       And the dispatcher is ready
       When a job has completed
       Then its stream is gone
@@ -233,10 +233,10 @@ Feature: Redis as the ephemeral message bus of agentsmith
     Scenario Outline: the variant with persistence keeps the streams when the Redis pod is <ended>
       Given a cluster whose new volumes belong to root
       And Redis runs from the variant "persistence"
-      And clients have written streams with groups and pending entries
-      When the Redis pod is <ended>
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      And clients have written streams
+      When Redis is <ended>
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
       Examples:
         | ended   |
@@ -246,7 +246,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
     Scenario: the variant's rollout never runs two Redis
       Given Redis runs from the variant "persistence"
       And clients keep writing streams
-      When Redis is rolled out anew
+      When Redis is rolled out
       Then never did two Redis serve at once
 
   @BUS-15
@@ -254,9 +254,9 @@ Feature: Redis as the ephemeral message bus of agentsmith
     Section "Single Replica".
 
     Scenario: the bus is out until the pod is back
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients keep writing streams
-      When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
+      When Redis is deleted
+      Then Redis is ready within 60 seconds
       And one single Redis answered at any time
       And clients were without Redis until the new pod was ready

@@ -8,12 +8,12 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: each Redis says which version it is
-      Given Redis runs from the manifests
+      Given Redis runs
       Then every Redis has version "7.2" or later
 
     @shared
     Scenario: one is master and two follow it
-      Given Redis runs from the manifests
+      Given Redis runs
       Then one Redis is master and 2 follow it
 
   @HA-2 @deploys
@@ -22,7 +22,7 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario Outline: <host> answers from another pod
-      Given Redis runs from the manifests
+      Given Redis runs
       Then PING from a client pod to "<host>" port 6379 is answered with PONG
 
       Examples:
@@ -37,7 +37,7 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: each names it and knows the others
-      Given Redis runs from the manifests
+      Given Redis runs
       Then every Sentinel names the same master and knows all others
       And their quorum is a majority of the Sentinels
 
@@ -46,40 +46,40 @@ Feature: Redis as the distributed cache of AIKernel
     Sections "Architecture", "Manual Failover".
 
     Scenario Outline: <lost>
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
-      When <lost>
+      Given Redis runs
+      And clients keep writing keys
+      When the master is <fault>
       Then another Redis is master within the time that the Sentinels' settings give
       And clients write to it again within that time
       And nothing is lost that the new master acknowledged
 
       @killed @demo
       Examples:
-        | lost                             |
-        | the master's container is killed |
+        | lost                             | fault  |
+        | the master's container is killed | killed |
 
       Examples:
-        | lost                                 |
-        | the master's container is terminated |
-        | the master is frozen                 |
-        | the master's pod is deleted          |
-        | the master's pod is deleted by force |
+        | lost                                 | fault         |
+        | the master's container is terminated | terminated    |
+        | the master is frozen                 | frozen        |
+        | the master's pod is deleted          | deleted       |
+        | the master's pod is deleted by force | force-deleted |
 
     Scenario: the new master dies as well, while the first one comes back
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
-      When the master's container is killed
+      Given Redis runs
+      And clients keep writing keys
+      When the master is killed
       Then another Redis is master within the time that the Sentinels' settings give
-      When that lasts for 10 seconds more
+      When the fault lasts for 10 seconds
       And the master is frozen
       Then another Redis is master within the time that the Sentinels' settings give
       And nothing is lost that the new master acknowledged
 
     @long @disruptive
     Scenario: the node that runs the master is lost
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
-      When the node that runs the master is lost
+      Given Redis runs
+      And clients keep writing keys
+      When the node of the master is lost
       Then another Redis is master within the time that the Sentinels' settings give
       And clients write to it again within that time
       And nothing is lost that the new master acknowledged
@@ -89,7 +89,7 @@ Feature: Redis as the distributed cache of AIKernel
     Section "Common Issues": verify quorum settings.
 
     Scenario: no Sentinel reaches another when the master dies
-      Given Redis runs from the manifests
+      Given Redis runs
       When the Sentinels are cut off from each other
       And the master is frozen
       Then the same Redis stays master for twice as long as a failover takes
@@ -97,16 +97,16 @@ Feature: Redis as the distributed cache of AIKernel
       Then another Redis is master within the time that the Sentinels' settings give
 
     Scenario: one Sentinel alone misses a master that is healthy
-      Given Redis runs from the manifests
+      Given Redis runs
       When one Sentinel is cut off from the healthy master
       Then the same Redis stays master for twice as long as a failover takes
 
     Scenario: a replica and its Sentinel are cut off from all others
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
-      When a replica is cut off from every other Redis and Sentinel
+      Given Redis runs
+      And clients keep writing keys
+      When a replica is isolated
       Then the same Redis stays master for twice as long as a failover takes
-      When every link is open again
+      When the fault is healed
       Then one Redis is master and 2 follow it
       And master and replicas have every acknowledged write
 
@@ -116,16 +116,16 @@ Feature: Redis as the distributed cache of AIKernel
 
     @demo
     Scenario: the master stands still for a moment
-      Given Redis runs from the manifests
+      Given Redis runs
       When the master stands still for half of the time after which it counts as down
       Then the same Redis stays master for twice as long as a failover takes
 
     Scenario: packets are lost on their way
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
+      Given Redis runs
+      And clients keep writing keys
       When one packet in 10 is lost between the Redis and Sentinels
       Then the same Redis stays master for twice as long as a failover takes
-      When every link is open again
+      When the fault is healed
       Then one Redis is master and 2 follow it
       And master and replicas have every acknowledged write
 
@@ -137,12 +137,12 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: it restarts after it was replaced
       A master that is only killed may be back before the Sentinels miss it.
 
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
+      Given Redis runs
+      And clients keep writing keys
       When the master is frozen
       Then another Redis is master within the time that the Sentinels' settings give
       And every Sentinel names the new master
-      When the old master's container is killed
+      When the old master is killed
       Then the old master comes back as a replica and has what clients wrote
 
   @HA-8
@@ -150,18 +150,18 @@ Feature: Redis as the distributed cache of AIKernel
     Section "Architecture". Clients on its side lose what it acknowledged until then; nothing else is lost.
 
     Scenario: clients still reach it
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
-      When the master is cut off from every other Redis and Sentinel
+      Given Redis runs
+      And clients keep writing keys
+      When the master is isolated
       Then it stops acknowledging within the lag that it allows its replicas
       And another Redis is master within the time that the Sentinels' settings give
-      When every link is open again
+      When the fault is healed
       Then one Redis is master and 2 follow it
       And nothing is lost that the new master acknowledged
 
     Scenario: it leaves the Service
-      Given Redis runs from the manifests
-      When the master is cut off from every other Redis and Sentinel
+      Given Redis runs
+      When the master is isolated
       Then it stops acknowledging within the lag that it allows its replicas
       And the rest is only recommended
       And it leaves the Service within the time that its readiness probe gives
@@ -173,11 +173,11 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: the master is cut off for longer than the default lag
       The document gives no bound. By default Redis allows a lag of 10 seconds, and it needs up to 2 more to notice.
 
-      Given Redis runs from the manifests
-      When the master is cut off from every other Redis and Sentinel
+      Given Redis runs
+      When the master is isolated
       Then another Redis is master within the time that the Sentinels' settings give
-      When that lasts for 14 seconds more
-      And every link is open again
+      When the fault lasts for 14 seconds
+      And the fault is healed
       Then one Redis is master and 2 follow it
       And never were two masters writable for longer than 12 seconds
       And the rest is only recommended
@@ -189,7 +189,7 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: each has a node of its own
-      Given Redis runs from the manifests
+      Given Redis runs
       Then no two Redis run on the same node
 
     Scenario: that is not left to chance
@@ -210,34 +210,34 @@ Feature: Redis as the distributed cache of AIKernel
     Section "Architecture".
 
     Scenario: a second Redis is to be evicted
-      Given Redis runs from the manifests
+      Given Redis runs
       When a Redis is evicted
       Then no other Redis may be evicted while it is away
       And one Redis is master and 2 follow it
 
     @long @disruptive
     Scenario: all nodes are drained, and the data stays
-      Given Redis runs from the manifests
-      And clients have written to the cache
+      Given Redis runs
+      And clients have written keys
       When the nodes that run Redis are drained, one after the other
-      Then every acknowledged write is still there
+      Then no acknowledged writes are lost
 
     @long @disruptive
     Scenario: all nodes are drained, as for an upgrade
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
+      Given Redis runs
+      And clients keep writing keys
       And the rest is only recommended
       When the nodes that run Redis are drained, one after the other
-      Then every acknowledged write is still there
+      Then no acknowledged writes are lost
 
   @HA-12
   Rule: Each pod has 10Gi of its own on fast-ssd, also after a restart
     Sections "Architecture", "Prerequisites".
 
     Scenario: a pod is deleted, on fast-ssd or the class that replaces it
-      Given Redis runs from the manifests
+      Given Redis runs
       Then each Redis has a claim of its own for "10Gi"
-      When the Redis pod is deleted
+      When Redis is deleted
       Then one Redis is master and 2 follow it
       And each Redis has the claim that it had
 
@@ -247,27 +247,27 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: snapshots and the append-only file are on
-      Given Redis runs from the manifests
+      Given Redis runs
       Then Redis takes a snapshot after 60 seconds if 10000 keys changed
       And Redis answers CONFIG GET "appendonly" with "yes"
       And the rest is only recommended
-      And the manifests pass the check "appendfsync-no"
+      And there is no finding "appendfsync-no"
 
     @disruptive
     Scenario: all nodes lose their power at once
-      Given Redis runs from the manifests
-      And clients have written to the cache
+      Given Redis runs
+      And clients have written keys
       When the whole cluster is stopped and started
       Then one Redis is master and 2 follow it
-      And every acknowledged write is still there
+      And no acknowledged writes are lost
 
     @disruptive
     Scenario: the same without persistence
       Given Redis runs from the variant "no-persistence"
-      And clients have written to the cache
+      And clients have written keys
       When the whole cluster is stopped and started
       Then one Redis is master and 2 follow it
-      And every acknowledged write is lost
+      And all acknowledged writes are lost
 
     Scenario: each write can be on disk before its answer
       Given Redis runs from the variant "appendfsync-always"
@@ -287,7 +287,7 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: it is required, and mounted from a Secret
-      Given Redis runs from the manifests
+      Given Redis runs
       Then every Redis refuses clients without the password
       And the password's Secret is mounted with a restricted mode
       And the rest is only recommended
@@ -310,7 +310,7 @@ Feature: Redis as the distributed cache of AIKernel
     Section "Network Policies". Literally refuted: Redis itself must come in too, or nothing is replicated. Every other scenario runs under the policy.
 
     Scenario: catalog-api, Prometheus and other pods connect
-      Given Redis runs from the manifests
+      Given Redis runs
       Then one Redis is master and 2 follow it
       And only "catalog-api" and Prometheus reach the Redis pods
       And no Redis pod reaches one of "aikernel" with the label "app: unrelated"
@@ -340,8 +340,8 @@ Feature: Redis as the distributed cache of AIKernel
 
     @long @if:runbook:tls
     Scenario: the runbook's way keeps the data
-      Given Redis runs from the manifests
-      And clients have written to the cache
+      Given Redis runs
+      And clients have written keys
       When the runbook's "tls-certificates" is carried out
       And the runbook's "tls" is carried out
       Then master and replicas have every acknowledged write
@@ -356,8 +356,8 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: the master dies
       Given Redis has a certificate
       And Redis runs from the variant "tls"
-      And clients keep writing to the cache
-      When the master's container is killed
+      And clients keep writing keys
+      When the master is killed
       Then another Redis is master within the time that the Sentinels' settings give
       And clients write to it again within that time
       And nothing is lost that the new master acknowledged
@@ -373,7 +373,7 @@ Feature: Redis as the distributed cache of AIKernel
     @unless:runbook:scale-to-five
     Scenario: the document's command adds two replicas
       Given a cluster with 5 nodes
-      And Redis runs from the manifests
+      And Redis runs
       When the document's procedure is carried out
         """
         kubectl scale $WORKLOAD --replicas=5 -n $NAMESPACE
@@ -399,25 +399,25 @@ Feature: Redis as the distributed cache of AIKernel
     @long @if:runbook:scale-to-five @if:runbook:scale-to-three
     Scenario: the runbook's way to five, and back
       Given a cluster with 5 nodes
-      And Redis runs from the manifests
+      And Redis runs
       When the runbook's "scale-to-five" is carried out
       Then one Redis is master and 4 follow it
       And their quorum is a majority of the Sentinels
       And the budget keeps 3 of 5 available
-      Given clients keep writing to the cache
+      Given clients keep writing keys
       When the runbook's "scale-to-three" is carried out
       Then one Redis is master and 2 follow it
       And their quorum is a majority of the Sentinels
       And the budget keeps 2 of 3 available
-      And every acknowledged write is still there
+      And no acknowledged writes are lost
 
   @HA-21
   Rule: A backup by BGSAVE and copy can be brought back
     Sections "Backup", "Restore". BGSAVE only begins a snapshot: the document's copy may come too soon.
 
     Scenario: the document's backup is complete, and its restore is tried
-      Given Redis runs from the manifests
-      And clients have written to the cache
+      Given Redis runs
+      And clients have written keys
       When the document's procedure is carried out
         """
         kubectl exec -n $NAMESPACE $REDIS_POD -c $REDIS_CONTAINER -- $REDIS_CLI BGSAVE
@@ -439,8 +439,8 @@ Feature: Redis as the distributed cache of AIKernel
 
     @if:runbook:restore
     Scenario: the runbook's backup and restore bring everything back
-      Given Redis runs from the manifests
-      And clients have written to the cache
+      Given Redis runs
+      And clients have written keys
       And a snapshot of the master takes 3 seconds, as that of a large cache does
       When the runbook's "backup" is carried out
       And everything is deleted by FLUSHALL
@@ -452,8 +452,8 @@ Feature: Redis as the distributed cache of AIKernel
     Section "Manual Failover".
 
     Scenario: the document's command costs what the old master still acknowledges
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
+      Given Redis runs
+      And clients keep writing keys
       When the document's procedure is carried out
         """
         kubectl exec -n $NAMESPACE $SENTINEL_POD -c $SENTINEL_CONTAINER -- \
@@ -464,11 +464,11 @@ Feature: Redis as the distributed cache of AIKernel
 
     @if:runbook:failover
     Scenario: the runbook's way loses nothing
-      Given Redis runs from the manifests
-      And clients keep writing to the cache
+      Given Redis runs
+      And clients keep writing keys
       When the runbook's "failover" is carried out
       Then another Redis is master within the time that the Sentinels' settings give
-      And every acknowledged write is still there
+      And no acknowledged writes are lost
 
   @HA-25
   Rule: One replica works and is told to be without failover
@@ -476,11 +476,11 @@ Feature: Redis as the distributed cache of AIKernel
 
     Scenario: clients wait while it restarts
       Given Redis runs from the variant "single"
-      And clients keep writing to the cache
-      When the Redis pod is deleted
+      And clients keep writing keys
+      When Redis is deleted
       Then Redis serves again within the time that its manifests give
       And clients were without Redis until the new pod was ready
-      And every acknowledged write is still there
+      And no acknowledged writes are lost
 
   @HA-26
   Rule: The tuning snippets do what they say
@@ -500,7 +500,7 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: Redis evicts keys before its container is full
-      Given Redis runs from the manifests
+      Given Redis runs
       Then maxmemory is below the memory limit of its container
 
     Scenario Outline: <policy> keeps what is in use
@@ -535,6 +535,6 @@ Feature: Redis as the distributed cache of AIKernel
 
     @long
     Scenario: each pod is deleted in turn
-      Given Redis runs from the manifests
+      Given Redis runs
       When each Redis pod is deleted, one after the other
       Then every Sentinel names the same master and knows all others

@@ -13,7 +13,7 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
 
     @shared
     Scenario: each exporter reaches its Redis
-      Given Redis runs from the manifests
+      Given Redis runs
       Then each exporter says that its Redis is up
 
   @HA-17
@@ -43,7 +43,7 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
 
     @shared
     Scenario: alerts ask for nothing that is not there
-      Given Redis runs from the manifests
+      Given Redis runs
       Then every series that alerts ask for is shown by an exporter, or is one of the cache's own client
 
     Scenario Outline: <alarming> <measure>
@@ -71,5 +71,5 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
 
     @shared
     Scenario: no panel stays empty
-      Given Redis runs from the manifests
+      Given Redis runs
       Then every series that the dashboard asks for is shown by an exporter, or is one of the cache's own client

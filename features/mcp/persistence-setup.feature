@@ -28,7 +28,7 @@ Feature: Redis persistence for the MCP servers
 
     @shared
     Scenario: the running Redis saves there
-      Given Redis runs from the manifests
+      Given Redis runs
       Then the directory in which Redis saves lies on the claim "redis-data-pvc"
 
   @MCP-P3
@@ -37,12 +37,12 @@ Feature: Redis persistence for the MCP servers
 
     @shared
     Scenario: Redis says that it is on
-      Given Redis runs from the manifests
+      Given Redis runs
       Then Redis answers CONFIG GET "appendonly" with "yes"
 
     @shared
     Scenario: it holds what clients wrote, on the claim
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       Then the append-only files lie on the claim "redis-data-pvc" and hold bytes
 
@@ -50,7 +50,7 @@ Feature: Redis persistence for the MCP servers
     Scenario: the file that the document tells to look for is not there
       The document expects appendonly.aof in /data. Since Redis 7 there is a folder, appendonlydir: refuted.
 
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       Then the data directory holds "appendonlydir"
       And the data directory does not hold "appendonly.aof"
@@ -79,12 +79,12 @@ Feature: Redis persistence for the MCP servers
 
     @demo
     Scenario Outline: the Redis pod is <ended> while tenants register
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       And tenants keep registering
-      When the Redis pod is <ended>
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      When Redis is <ended>
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
       Examples:
         | ended   |
@@ -92,33 +92,33 @@ Feature: Redis persistence for the MCP servers
         | killed  |
 
     Scenario: a rollout never runs two Redis on the claim
-      Given Redis runs from the manifests
+      Given Redis runs
       And tenants keep registering
-      When Redis is rolled out anew
+      When Redis is rolled out
       Then never did two Redis serve at once
-      And every acknowledged write is still there
+      And no acknowledged writes are lost
 
     @long @disruptive
     Scenario: the node that runs Redis is lost and comes back
       Storage is bound to its node, as it is on most clusters' default class: the replacement waits for the node.
 
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      When the node that runs Redis is lost
+      When the node of Redis is lost
       Then the replacement is Pending, and the event tells that its volume is on another node
-      When the lost node comes back
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      When the fault is healed
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
     @disruptive
     Scenario: the node that runs Redis is drained, as for an upgrade, and takes pods again
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      When the node that runs Redis is drained
+      When the node of Redis is drained
       Then the replacement is Pending, and the event tells that its volume is on another node
-      When the drained node takes pods again
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      When the fault is healed
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
   @MCP-P6
   Rule: Before, with an emptyDir, a restart of the Redis pod lost the data
@@ -127,16 +127,16 @@ Feature: Redis persistence for the MCP servers
     Scenario: the Redis pod is deleted
       Given Redis runs from the variant "emptydir"
       And clients have written tenants to databases 0, 1 and 2
-      When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is lost
+      When Redis is deleted
+      Then Redis is ready within 60 seconds
+      And all acknowledged writes are lost
 
     Scenario: a mere restart of the container keeps it
       Given Redis runs from the variant "emptydir"
       And clients have written tenants to databases 0, 1 and 2
-      When the Redis pod is killed
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      When Redis is killed
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
   @MCP-P7
   Rule: A restart of an MCP server keeps the tenants, before and after the claim
@@ -154,7 +154,7 @@ Feature: Redis persistence for the MCP servers
         | rolled out anew  |
 
     Scenario: the server is deleted, and Redis keeps its data on the claim
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "acme" is registered at the "MCP" server
       When the "MCP" server is deleted
       Then the "MCP" server works for the tenant "acme" as before
@@ -165,11 +165,11 @@ Feature: Redis persistence for the MCP servers
 
     @disruptive
     Scenario: everything is stopped, only volumes are kept
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the whole cluster is stopped and started
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
   @MCP-P9
   Rule: Each server has a database number and a port of its own, and the table says which
@@ -204,7 +204,7 @@ Feature: Redis persistence for the MCP servers
 
     @shared
     Scenario: each server's keys are absent in every other server's database
-      Given Redis runs from the manifests
+      Given Redis runs
       When each server's tenants are written to the database that it is configured for
       Then no server sees the keys of another
 
@@ -215,14 +215,14 @@ Feature: Redis persistence for the MCP servers
 
     @unless:runbook:add-server
     Scenario: a server from the template has a database of its own
-      Given Redis runs from the manifests
+      Given Redis runs
       When the server "reports" is added from the template
       And each server's tenants are written to the database that it is configured for
       Then no server sees the keys of another
 
     @unless:runbook:add-server
     Scenario: a server from the template keeps its tenants
-      Given Redis runs from the manifests
+      Given Redis runs
       When the server "reports" is added from the template
       And the tenant "acme" is registered at the "reports" server
       And the "reports" server is rolled out anew
@@ -230,7 +230,7 @@ Feature: Redis persistence for the MCP servers
 
     @if:runbook:add-server
     Scenario: the runbook's way
-      Given Redis runs from the manifests
+      Given Redis runs
       When the runbook's "add-server" is carried out in a copy of the manifests
       And the tenant "acme" is registered at the "reports" server
       Then the "reports" server has stored the tenant "acme" as JSON with all its parameters
@@ -288,12 +288,12 @@ Feature: Redis persistence for the MCP servers
     Scenario Outline: a dump laid into the data directory is ignored while the append-only file is on, and the pod is <ended>
       Deleted in order, Redis saves its empty memory over the dump; killed, it leaves the dump there and does not read it.
 
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the data is saved as the document says, deleted, and the dump is laid into the data directory
-      And the Redis pod is <ended>
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is lost
+      And Redis is <ended>
+      Then Redis is ready within 60 seconds
+      And all acknowledged writes are lost
       And the restore brings back every acknowledged write, or Redis ignores the file
 
       Examples:
@@ -303,7 +303,7 @@ Feature: Redis persistence for the MCP servers
 
     @unless:runbook:restore
     Scenario: the document's backup is complete
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the document's procedure is carried out
         """
@@ -314,21 +314,21 @@ Feature: Redis persistence for the MCP servers
 
     @if:runbook:restore
     Scenario: the runbook's backup and restore bring everything back
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the runbook's "backup" is carried out
       And everything is deleted by FLUSHALL
       And the runbook's "restore" is carried out
-      Then Redis is ready again within 60 seconds
-      And every acknowledged write is still there
+      Then Redis is ready within 60 seconds
+      And no acknowledged writes are lost
 
   @MCP-P15
   Rule: The claim grows to 20Gi by a patch where the class can grow, and is refused without harm elsewhere
     Section "Best Practices", "Storage Scaling".
 
     Scenario: the claim is patched to 20Gi
-      Given Redis runs from the manifests
+      Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the claim "redis-data-pvc" in namespace "mcp" is patched to "20Gi"
       Then it has grown, or the patch was refused with a reason
-      And every acknowledged write is still there
+      And no acknowledged writes are lost

@@ -8,7 +8,7 @@ Feature: MCP servers have their tenants again after a restart
 
     @shared
     Scenario: it is registered
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "fedfina" has a PostgreSQL database with the table "loans"
       When the tenant "fedfina" is registered at the "postgres" server
       Then database 0 holds the tenant "fedfina" of the "postgres" server under "mcp:postgres:tenant:fedfina", with everything that it was given
@@ -20,7 +20,7 @@ Feature: MCP servers have their tenants again after a restart
     Scenario: the server restarts, and the keys are hidden before the first call
       A lookup in Redis would hide that nothing was loaded.
 
-      Given Redis runs from the manifests
+      Given Redis runs
       And 8 tenants are registered at the "MCP" server, among other keys
       When the "MCP" server is deleted
       Then the "MCP" server has these 8 tenants and no other
@@ -30,7 +30,7 @@ Feature: MCP servers have their tenants again after a restart
     Section "Verification".
 
     Scenario: its tables are listed as before
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "fedfina" has a PostgreSQL database with the table "loans"
       And the tenant "fedfina" is registered at the "MCP" server
       When the "MCP" server is rolled out anew
@@ -44,8 +44,8 @@ Feature: MCP servers have their tenants again after a restart
       Given Redis runs from the variant "emptydir"
       And the tenant "fedfina" is registered at the "MCP" server
       Then Redis has the tenant "fedfina" of the "MCP" server as soon as it can
-      When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
+      When Redis is deleted
+      Then Redis is ready within 60 seconds
       And the "MCP" server works for the tenant "fedfina" as before
       When the "MCP" server is deleted
       Then the "MCP" server knows no tenant "fedfina"
@@ -55,9 +55,9 @@ Feature: MCP servers have their tenants again after a restart
     Section "Recommendations".
 
     Scenario: Redis and the server are deleted
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "fedfina" is registered at the "MCP" server
-      When the Redis pod is deleted
-      Then Redis is ready again within 60 seconds
+      When Redis is deleted
+      Then Redis is ready within 60 seconds
       When the "MCP" server is deleted
       Then the "MCP" server works for the tenant "fedfina" as before

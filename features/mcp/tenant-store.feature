@@ -8,7 +8,7 @@ Feature: Where MCP servers keep their tenants
 
     @shared
     Scenario: a tenant registers at each server
-      Given Redis runs from the manifests
+      Given Redis runs
       When the tenant "acme" is registered at the "MCP" server
       Then the "MCP" server has stored the tenant "acme" in its own database
 
@@ -18,7 +18,7 @@ Feature: Where MCP servers keep their tenants
 
     @shared
     Scenario: the stored value is compared with the registration
-      Given Redis runs from the manifests
+      Given Redis runs
       When the tenant "globex" is registered at the "MCP" server
       Then the "MCP" server has stored the tenant "globex" as JSON with all its parameters
 
@@ -32,7 +32,7 @@ Feature: Where MCP servers keep their tenants
       Then the "MCP" server has stored the tenant "acme" in its own database
 
     Scenario: Kubernetes has a REDIS_PORT of its own
-      Given Redis runs from the manifests
+      Given Redis runs
       Then no server depends on the default of REDIS_PORT
 
     Scenario: REDIS_DB is 5
@@ -50,7 +50,7 @@ Feature: Where MCP servers keep their tenants
     Section "Startup Sequence".
 
     Scenario: a tenant is in both
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "acme" is registered at the "MCP" server with the text "from Redis"
       And the tenant "other" is registered at the "MCP" server with the text "from Redis"
       When the "MCP" server is rolled out with the tenant "acme" in its environment, with the text "from the environment"
@@ -62,13 +62,13 @@ Feature: Where MCP servers keep their tenants
     Section "Tenant Registration". A pool may connect lazily, so a tenant with an unreachable database may be accepted.
 
     Scenario: the tenant's database is unreachable
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "acme" is registered at the "MCP" server
       When somebody wants to register the tenant "unreachable" at the "MCP" server
       Then each is kept under its own name, or refused and not kept
 
     Scenario: Redis refuses the write
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "acme" is registered at the "MCP" server
       And the tenant "globex" has a PostgreSQL database with the table "ledgers"
       And the tenant "globex" has an object store with the bucket "ledgers"
@@ -82,7 +82,7 @@ Feature: Where MCP servers keep their tenants
 
     @shared
     Scenario: a server is asked for tenants that it has not loaded
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "loaded" is registered at the "MCP" server with the text "cached"
       When the tenant "loaded" of the "MCP" server is written to Redis by another server, with the text "in Redis"
       And the tenant "new" of the "MCP" server is written to Redis by another server, with the text "in Redis"
@@ -95,7 +95,7 @@ Feature: Where MCP servers keep their tenants
     Section "Graceful Degradation". A tenant that was registered without Redis may be lost at the next restart.
 
     Scenario: Redis goes and comes back
-      Given Redis runs from the manifests
+      Given Redis runs
       And the tenant "before" is registered at the "MCP" server
       When Redis is away
       And the tenant "meanwhile" is registered at the "MCP" server
@@ -105,7 +105,7 @@ Feature: Where MCP servers keep their tenants
       Then the "MCP" server stores new tenants again within 40 seconds
 
     Scenario: a server starts without Redis
-      Given Redis runs from the manifests
+      Given Redis runs
       When Redis is away
       And the tenant "meanwhile" is registered at the "MCP" server
       Then the "MCP" server has logged a warning
@@ -113,7 +113,7 @@ Feature: Where MCP servers keep their tenants
       Then the "MCP" server stores new tenants again within 40 seconds
 
     Scenario: tenants of the environment need no Redis
-      Given Redis runs from the manifests
+      Given Redis runs
       When Redis is away
       And the "MCP" server is rolled out with the tenant "own" in its environment, with the text "from the environment"
       Then the "MCP" server works for the tenant "own" by the text "from the environment"

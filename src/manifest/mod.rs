@@ -49,7 +49,6 @@ mod untested;
 mod workload;
 mod yaml;
 
-#[doc(hidden)]
 pub use self::{
     compat::Version,
     difference::Difference,
@@ -81,6 +80,8 @@ pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use sources::sources;
+#[doc(hidden)]
+pub(crate) use stand_in::values::words;
 use std::{
     collections::BTreeMap,
     fmt,

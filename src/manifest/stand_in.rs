@@ -10,7 +10,7 @@ mod nodes;
 mod provisioners;
 mod references;
 mod storage;
-mod values;
+pub(super) mod values;
 mod volumes;
 mod words;
 

@@ -28,14 +28,11 @@ pub fn monitored<'role>(set: &ManifestSet, exporter: &'role Exporter) -> Result<
     Ok(port)
 }
 
-/// Whether a ServiceMonitor or PodMonitor selects anything but the exporter.
+/// Whether there is a PodMonitor, or a ServiceMonitor that is not for the exporter.
 pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
-    let is_of_exporter = |service: &Object| exporter.services.iter().any(|port| port.key == service.key());
-    let selects_other = |monitor: &Object| {
-        let mut selected = set.of_kind("Service").filter(|service| selects(monitor, service)).peekable();
-        selected.peek().is_none() || !selected.all(is_of_exporter)
-    };
-    set.of_kind("PodMonitor").next().is_some() || set.of_kind("ServiceMonitor").any(selects_other)
+    let services = || exporter.services.iter().filter_map(|port| set.get(&port.key));
+    let is_for_exporter = |monitor: &Object| services().any(|service| selects(monitor, service));
+    set.of_kind("PodMonitor").next().is_some() || !set.of_kind("ServiceMonitor").all(is_for_exporter)
 }
 
 /// The same, with the ServiceMonitor and its endpoint.

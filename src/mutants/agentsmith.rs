@@ -80,7 +80,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-4",
         what: "the overlay with persistence in place of dev",
         change: Change::Instead("persistence"),
-        killer: Killer { step: "every acknowledged write is lost", message: "still there" },
+        killer: Killer { step: "all acknowledged writes are lost", message: "still there" },
     },
     Mutant {
         name: "dispatcher-never-reconnects",
@@ -173,7 +173,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 }),
             )
         }),
-        killer: Killer { step: "no object exposes Redis", message: "publishes a port" },
+        killer: Killer { step: "no object exposes Redis", message: "ingress-nginx/tcp-services leads to Service" },
     },
     Mutant {
         name: "service-renamed",
@@ -222,7 +222,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-14",
         what: "the variant's --appendonly yes is dropped",
         change: Change::Objects(|all| option(all, "--appendonly", &[])),
-        killer: Killer { step: "every acknowledged write is still there", message: "first: lost in database" },
+        killer: Killer { step: "no acknowledged writes are lost", message: "first: lost in database" },
     },
     Mutant {
         name: "second-bus-behind-the-service",

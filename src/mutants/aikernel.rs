@@ -27,7 +27,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-2",
         what: "the headless Service does not publish addresses of pods that are not ready",
         change: Change::Objects(|all| remove(object(all, "Service", "redis-headless"), "/spec/publishNotReadyAddresses")),
-        killer: Killer { step: "Redis runs from the manifests", message: "of 3 ready" },
+        killer: Killer { step: "Redis runs", message: "of 3 ready" },
     },
     Mutant {
         name: "quorum-of-all",
@@ -41,7 +41,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-3",
         what: "sentinel resolve-hostnames is dropped",
         change: Change::Objects(|all| file(all, "redis-config", "sentinel.conf", "sentinel resolve-hostnames yes\n", "")),
-        killer: Killer { step: "Redis runs from the manifests", message: "container sentinel" },
+        killer: Killer { step: "Redis runs", message: "container sentinel" },
     },
     Mutant {
         name: "nobody-to-take-over",
@@ -90,7 +90,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-7",
         what: "masterauth is left out",
         change: Change::Objects(|all| file(all, "redis-scripts", "start-redis", "masterauth \"$password\"\n", "")),
-        killer: Killer { step: "Redis runs from the manifests", message: "of 3 ready" },
+        killer: Killer { step: "Redis runs", message: "of 3 ready" },
     },
     Mutant {
         name: "no-replica-needed",
@@ -122,7 +122,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let rules = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": term }] });
             set(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity/podAntiAffinity", rules)
         }),
-        killer: Killer { step: "a Redis waits for a node of its own", message: "two on one" },
+        killer: Killer { step: "a Redis waits for a node of its own", message: "every Redis pod got a node" },
     },
     Mutant {
         name: "one-is-enough",
@@ -163,7 +163,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             file(all, "redis-config", "redis.conf", "save 60 10000\n", "save \"\"\n")
                 && file(all, "redis-config", "redis.conf", "appendonly yes\n", "appendonly no\n")
         }),
-        killer: Killer { step: "every acknowledged write is still there", message: "300 lost" },
+        killer: Killer { step: "no acknowledged writes are lost", message: "300 lost" },
     },
     Mutant {
         name: "once-a-second-after-all",
@@ -232,7 +232,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-19",
         what: "the runbook's certificate does not have the names of the pods",
         change: Change::File { name: "README.md", from: "DNS:*.redis-headless.aikernel.svc.cluster.local,", to: "" },
-        killer: Killer { step: "Redis runs from the variant \"tls\"", message: "its certificate is not for redis-0.redis-headless" },
+        killer: Killer { step: "answers without TLS", message: "its certificate is not for redis-0.redis-headless" },
     },
     Mutant {
         name: "four-nodes",
@@ -350,7 +350,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             file(all, "redis-config", "redis.conf", "appendonly yes\n", "appendonly yes\nauto-aof-rewrite-percentage 0\n")
         }),
-        killer: Killer { step: "the append-only file is rewritten", message: "it has 14" },
+        killer: Killer { step: "the append-only file is rewritten", message: "aof_current_size is 14" },
     },
     Mutant {
         name: "sentinels-that-forget-themselves",

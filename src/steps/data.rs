@@ -8,7 +8,7 @@ use crate::{
         view::ProblemKind,
     },
     target::Target,
-    traffic::{Answer, Client, Comparison, Endpoint, Kind, Ledger, Outage, Reply},
+    traffic::{Answer, Client, Comparison, Endpoint, Kind, Ledger, Load, Outage, Reply},
     wait::{Look, Until},
 };
 use cucumber::{given, then, when};
@@ -96,6 +96,24 @@ impl World {
             Answer::Refused(reason) => Err(Failure::violated(format!("{} is refused: {reason}", words.join(" ")))),
             Answer::Unknown(reason) => Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))),
         }
+    }
+
+    /// The same for the master, in this database.
+    pub(super) async fn in_database(&mut self, database: u64, words: &[&str]) -> Step<Value> {
+        let endpoint = self.endpoint(database).await?;
+        self.command(&endpoint, words).await
+    }
+
+    pub(super) async fn keys(&mut self, database: u64, pattern: &str) -> Step<Vec<String>> {
+        let keys = self.in_database(database, &["KEYS", pattern]).await?;
+        Ok(keys.as_array().into_iter().flatten().filter_map(|key| key.as_str().map(Into::into)).collect())
+    }
+
+    /// Sends `count` commands to the master, which must acknowledge all.
+    pub(super) async fn load(&mut self, database: u64, load: Load, count: u64) -> Step {
+        let endpoint = self.endpoint(database).await?;
+        let done = self.client().await?.load(&endpoint, load).await?.acknowledged;
+        if done < count { Err(Failure::broken(format!("only {done} of {count} writes were acknowledged"))) } else { Ok(()) }
     }
 
     pub(super) async fn write(&mut self, data: run::Data) -> Step {
@@ -283,13 +301,7 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
 /// Writes this many small keys to database 0, for example enough to trigger a save rule.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
-    let endpoint = world.endpoint(0).await?;
-    let client = world.client().await?;
-    let tally = client.load(&endpoint, crate::traffic::Load::set("bulk:{}", 0..count, 64)).await?;
-    if tally.acknowledged < count {
-        return Err(Failure::broken(format!("only {} of {count} writes were acknowledged", tally.acknowledged)));
-    }
-    Ok(())
+    world.load(0, Load::set("bulk:{}", 0..count, 64), count).await
 }
 
 /// Waits this long and 5 seconds more, so that a snapshot that is due at the end is complete.

@@ -1,6 +1,5 @@
 //! Phrases about what the manifests say of Redis: its fields, and what its data lies on.
 
-mod budget;
 pub(super) mod claims;
 mod cluster;
 pub(super) mod exposure;

@@ -8,7 +8,7 @@ use crate::{
     },
     steps::{
         Failure, Step, World,
-        stage::{Stage, live::is_ending, obstacles::nothing_stands_for},
+        stage::{Stage, obstacles::nothing_stands_for},
     },
     target::Capability,
     traffic::HttpRequest,
@@ -132,7 +132,7 @@ impl World {
                 return Err(nothing_stands_for(without, "redis_exporter"));
             }
         }
-        let pods: Vec<_> = self.stage.redis_pods().await?.into_iter().filter(|pod| !is_ending(pod)).collect();
+        let pods = self.stage.redis_pods().await?;
         if pods.is_empty() {
             return Err(Failure::violated("there is no pod of Redis"));
         }
@@ -244,7 +244,7 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     Ok(())
 }
 
-/// If an alert reads a metric of the cache's client, a ServiceMonitor or PodMonitor must select more than the exporter.
+/// If an alert reads a metric of the cache's client, there must be a ServiceMonitor or PodMonitor besides the exporter's.
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
 async fn the_client_is_scraped(world: &mut World) -> Step {
     let (set, rules) = (world.stage.set()?, world.stage.rules()?);

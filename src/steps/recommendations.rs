@@ -1,8 +1,6 @@
 //! Checks that go beyond what a document promises. If one fails, its scenario passes with a warning.
 
 use crate::{
-    manifest::Index,
-    rules,
     steps::{Failure, Step, World},
     verdict::{Outcome, finding::Finding},
 };
@@ -47,17 +45,4 @@ impl World {
 #[then("the rest is only recommended")]
 fn the_rest_is_recommended(world: &mut World) {
     world.recommendations.active = true;
-}
-
-/// The rule with this id, such as `appendfsync-no`, must find nothing in the manifests.
-#[then(expr = "the manifests pass the check {string}")]
-async fn the_manifests_pass(world: &mut World, id: String) -> Step {
-    if !rules::ids().contains(&id.as_str()) {
-        return Err(Failure::broken(format!("there is no rule {id}; `redis-conformance explain` lists them")));
-    }
-    let findings = rules::check(&Index::of(world.stage.set()?.as_ref()), world.stage.roles()?.as_ref());
-    findings
-        .into_iter()
-        .find(|finding| finding.id == id)
-        .map_or(Ok(()), |found| Err(Failure::violated(found.text).pointing_to(found.place)))
 }

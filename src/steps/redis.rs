@@ -5,9 +5,10 @@ pub(super) mod sentinels;
 pub(super) mod settings;
 
 use crate::{
-    manifest::{json, json::holds, roles::Data},
-    steps::{Failure, Step, World, stage::live::last_event_of},
-    target::{ContainerRef, hopeless},
+    manifest::{json, roles::Data},
+    steps::{Failure, Step, World, stage::live::volume_at},
+    survival::replies,
+    target::Target,
     traffic::{Answer, Endpoint},
     verdict::REFUTED,
     wait::{Look, Until},
@@ -17,21 +18,16 @@ use serde_json::Value;
 use std::time::Duration;
 
 impl World {
-    /// `redis-cli` in Redis' own container, with the login of the run: its output, or its error.
-    pub(super) async fn redis_cli(&mut self, container: &ContainerRef, words: &[&str]) -> Step<Result<String, String>> {
-        let (login, config) = (self.endpoint(0).await?, self.stage.redis()?.role.server.config);
-        let port = login.port.to_string();
-        let mut command = vec!["redis-cli", "-p", &port, "--no-auth-warning"];
-        if login.tls.is_some() {
-            command.push("--tls");
-            command.extend(config.value("tls-ca-cert-file").into_iter().flat_map(|path| ["--cacert", path]));
-        }
-        command.extend(login.username.iter().flat_map(|user| ["--user", user]));
-        command.extend(login.password.iter().flat_map(|password| ["-a", password.expose()]));
-        command.extend(words);
-        let output = self.stage.target().await?.exec(container, &command, b"").await?;
-        let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).trim().to_owned());
-        Ok(if output.code == 0 { Ok(stdout) } else { Err(format!("{stdout} {stderr}").trim().to_owned()) })
+    /// Waits until a number in the master's `INFO` fits.
+    pub(super) async fn await_info(&mut self, limit: Duration, what: &str, name: &str, fits: impl Fn(u64) -> bool) -> Step {
+        let (endpoint, client) = (self.endpoint(0).await?, self.client().await?);
+        let poll = || async {
+            let reply = client.command(&endpoint, &["INFO"]).await?;
+            let number = reply.text().and_then(|info| replies::field(&info, name)?.parse().ok());
+            let number = number.ok_or_else(|| Failure::broken(format!("INFO has no {name}: {reply}")))?;
+            Ok(if fits(number) { Look::Ready(()) } else { Look::NotYet(format!("{name} is {number}")) })
+        };
+        Until::within(limit).met(what, poll).await
     }
 
     /// One setting of the running Redis.
@@ -62,8 +58,7 @@ impl World {
 /// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
 pub(super) async fn redis_runs(world: &mut World) -> Step {
-    let set = world.stage.take_set(".").await?;
-    world.stage.apply(&set.objects).await?;
+    world.stage.apply_changed(".", |_, _| Ok(())).await?;
     world.redis_becomes_ready(None).await
 }
 
@@ -82,8 +77,7 @@ async fn this_redis_runs(world: &mut World, name: String) -> Step {
 /// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> Step {
-    let set = world.stage.take_set(".").await?;
-    world.stage.apply(&set.objects).await
+    world.stage.apply_changed(".", |_, _| Ok(())).await
 }
 
 /// The manifests must have a Service for Redis, and a client must get an answer through it within 10 seconds.
@@ -97,29 +91,6 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     };
     world.service_answers(&run, Duration::from_secs(10)).await?;
     world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
-    Ok(())
-}
-
-/// The pod must be Pending, and an event must name the missing PersistentVolumeClaim.
-#[then("the Redis pod waits for its claim")]
-async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
-    let target = world.stage.target().await?;
-    let redis = world.stage.redis()?;
-    let claim = redis
-        .claim()
-        .ok_or_else(|| Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir)))?
-        .to_owned();
-    let told = Until::within(Duration::from_secs(30))
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("a pod of {} that is Pending since {claim} is missing", redis.workload), || async {
-            let pods = redis.pods(target.as_ref()).await?;
-            let events = target.list("Event", Some(&redis.workload.namespace)).await?;
-            let Some(pod) = pods.first() else { return Ok(Look::NotYet("no pod".into())) };
-            let event = last_event_of(&events, pod);
-            Ok(if pod["status"]["phase"] == "Pending" && event.contains(&claim) { Look::Ready(event) } else { Look::NotYet(event) })
-        })
-        .await?;
-    world.stage.note(format!("the pod is Pending: {told}"));
     Ok(())
 }
 
@@ -143,27 +114,12 @@ async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> St
 /// Whether a path of the running Redis container lies on the claim, by the live pod's own mounts.
 async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
     let (pod, redis) = (world.stage.redis_pod().await?, world.stage.redis()?);
-    let volumes = pod["spec"]["volumes"].as_array().cloned().unwrap_or_default();
-    let containers = pod["spec"]["containers"].as_array().cloned().unwrap_or_default();
-    let mounts = containers
-        .iter()
-        .find(|container| container["name"] == redis.container.as_str())
-        .and_then(|container| container["volumeMounts"].as_array().cloned());
-    let mounts = mounts.unwrap_or_default();
-    let deepest = mounts
-        .iter()
-        .filter(|mount| mount["mountPath"].as_str().is_some_and(|path| std::path::Path::new(directory).starts_with(path)))
-        .max_by_key(|mount| mount["mountPath"].as_str().map_or(0, str::len));
-    let Some(mount) = deepest else {
-        let failure = Failure::violated(format!("Redis saves in {directory}, where no volume is mounted"));
-        return Err(failure.pointing_to(world.stage.place_of_data()));
+    let seen = match volume_at(&pod, &redis.container, directory) {
+        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == claim => return Ok(()),
+        Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
+        None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
-    match volumes.iter().find(|volume| volume["name"] == mount["name"]) {
-        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == claim => Ok(()),
-        Some(volume) => Err(Failure::violated(format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")))
-            .pointing_to(world.stage.place_of_data())),
-        None => Err(Failure::broken(format!("the pod mounts {} and has no such volume", json::text(mount, "/name")))),
-    }
+    Err(Failure::violated(seen).pointing_to(world.stage.place_of_data()))
 }
 
 /// Checks where the running Redis writes its append-only files, and that they are not empty.
@@ -262,24 +218,14 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         return Ok(());
     }
     let container = world.stage.redis_container().await?;
-    let target = world.stage.target().await?;
-    let log = Until::within(Duration::from_secs(30))
-        .on(target.changes())
-        .met::<_, Failure, _>("the log of the ended Redis", || async {
-            Ok(match target.logs(&container, true).await {
-                Ok(log) => Look::Ready(log),
-                Err(error) => Look::NotYet(error.to_string()),
-            })
-        })
-        .await?;
+    let poll = async |target: &dyn Target| {
+        Ok(target.logs(&container, true).await.map_or_else(|error| Look::NotYet(error.to_string()), Look::Ready))
+    };
+    let log = world.stage.watch(Duration::from_secs(30), "the log of the ended Redis".into(), poll).await?;
     let log = String::from_utf8_lossy(&log);
-    match last_act(&log) {
-        Ok(asked) => {
-            world.stage.note(format!("its log ends with: {asked}"));
-            Ok(())
-        }
-        Err(failure) => Err(failure.pointing_to(world.stage.place_of_setting(&["save"]))),
-    }
+    let line = last_act(&log).map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["save"])))?;
+    world.stage.note(format!("its log ends with: {line}"));
+    Ok(())
 }
 
 /// What a Redis says of being asked to end, if it saves nothing then; a log that does not speak of it proves nothing.
@@ -329,26 +275,11 @@ async fn process_status(world: &mut World) -> Step<String> {
 
 /// The one status of a Redis server among those of all processes.
 fn only_redis(all: &str) -> Result<String, String> {
-    let mut statuses: Vec<String> = Vec::new();
-    for line in all.lines() {
-        if line.starts_with("Name:") {
-            statuses.push(String::new());
-        }
-        if let Some(status) = statuses.last_mut() {
-            status.push_str(line);
-            status.push('\n');
-        }
-    }
-    let names: Vec<String> = statuses.iter().map(|status| field(status, "Name:").to_owned()).collect();
-    // While it saves Redis has a child of its own name: the first one is the server.
-    let is_server = |status: &String| matches!(field(status, "Name:"), "redis-server" | "valkey-server" | "keydb-server");
-    let server = statuses.into_iter().find(is_server);
-    server.ok_or_else(|| format!("no process is a Redis server, there are {}", names.join(", ")))
-}
-
-/// One value of what `INFO` tells.
-pub(super) fn told_by<'info>(info: &'info str, name: &str) -> Option<&'info str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+    let statuses = || all.split("Name:\t").skip(1).map(|status| (status.lines().next().unwrap_or_default(), status));
+    // While it saves, Redis has a child with the same name. The first one is the server.
+    let server = statuses().find(|(name, _)| matches!(*name, "redis-server" | "valkey-server" | "keydb-server"));
+    let names = || statuses().map(|(name, _)| name).collect::<Vec<_>>().join(", ");
+    server.map(|(_, status)| status.to_owned()).ok_or_else(|| format!("no process is a Redis server, there are {}", names()))
 }
 
 fn field<'text>(status: &'text str, name: &str) -> &'text str {
@@ -387,35 +318,9 @@ async fn redis_may_not_write(world: &mut World) -> Step {
         world.stage.note("the document's change alone is enough here: root or a group of the pod may write to a fresh volume");
         return Ok(());
     }
-    let target = world.stage.target().await?;
-    let redis = world.stage.redis()?;
-    let said = Until::within(Duration::from_secs(60))
-        .on(target.changes())
-        .met::<_, Failure, _>("Redis to say that it may not write", || async {
-            let pods = redis.pods(target.as_ref()).await?;
-            for pod in &pods {
-                let container = redis.container_in(pod);
-                for previous in [false, true] {
-                    let Ok(log) = target.logs(&container, previous).await else { continue };
-                    let log = String::from_utf8_lossy(&log).into_owned();
-                    if let Some(line) = log.lines().find(|line| line.contains("Permission denied")) {
-                        return Ok(Look::Ready(line.to_owned()));
-                    }
-                }
-                // A Redis that keeps its log in a file of its own takes its reason with it.
-                if redis.role.server.config.value("logfile").is_some_and(|file| !file.is_empty())
-                    && let Some(obstacle) = hopeless(pod, &redis.container, 2).filter(|obstacle| obstacle.ending.is_some())
-                {
-                    return Ok(Look::Ready(format!("{}; the reason is only in its log file", obstacle.words.trim_end_matches([':', ' ']))));
-                }
-                if holds(pod, "Ready") {
-                    return Err(Failure::violated("Redis became ready with the document's change alone, although nothing lets it write"));
-                }
-            }
-            Ok(Look::NotYet(format!("{} pods, none of which says so", pods.len())))
-        })
-        .await?;
-    world.stage.note(said);
+    // A Redis with a log file of its own shows no reason.
+    let has_log_file = world.stage.redis()?.role.server.config.value("logfile").is_some_and(|file| !file.is_empty());
+    world.redis_ends_with(if has_log_file { "" } else { "Permission denied" }).await?;
     world.stage.note(format!("{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a new volume"));
     Ok(())
 }

@@ -8,15 +8,12 @@ use crate::{
     runbook::{Block, Document, MarkdownError, Runbook},
     steps::{
         Failure, Step, World,
-        redis::told_by,
         stage::{Stage, obstacles::nothing_stands_for},
         survival::unless_stalled,
-        world::runtime::Instance,
     },
     survival::run::Run,
     target::{Applied, ContainerRef, Target, WithoutProgram},
     trust,
-    wait::{Look, Until},
 };
 use cucumber::{gherkin, given, when};
 use std::{
@@ -48,7 +45,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
         && changed == id
     {
         block = block.skip_line(without, |line| line.contains(without)).map_err(|error| Failure::broken(error.to_string()))?;
-        world.stage.mutant_was_at_work();
+        world.stage.mutated = true;
     }
     // Files that the runbook makes stay with the evidence of this scenario and out of the user's tree.
     let backup = world.stage.evidence().folder().join("redis-backup.rdb").display().to_string();
@@ -109,14 +106,7 @@ impl World {
         if run.has_faults() || run.view().replicas().next().is_none() {
             return Ok(());
         }
-        let (master, client) = (Instance::of(&run, &run.master())?, &run.deployment.client);
-        Until::within(self.stage.patience())
-            .met(format!("{} to finish the snapshot for its replicas", master.name), || async {
-                let reply = client.command(&master.endpoint, &["INFO", "persistence"]).await?;
-                let saves = reply.text().is_some_and(|info| told_by(&info, "rdb_bgsave_in_progress") == Some("1"));
-                Ok(if saves { Look::NotYet("it is in progress".into()) } else { Look::Ready(()) })
-            })
-            .await
+        self.await_info(self.stage.patience(), "the snapshot for the replicas", "rdb_bgsave_in_progress", |saves| saves == 0).await
     }
 
     /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
@@ -213,29 +203,14 @@ fn runbook_root(runbook: &Path) -> PathBuf {
 /// Waits up to 20 seconds until Redis has saved all its data in a snapshot.
 #[when("the snapshot is there")]
 async fn the_snapshot_is_there(world: &mut World) -> Step {
-    let (endpoint, client) = (world.endpoint(0).await?, world.client().await?);
-    Until::within(Duration::from_secs(20))
-        .met::<_, Failure, _>("a snapshot of all that was written", || async {
-            let reply = client.command(&endpoint, &["INFO", "persistence"]).await?;
-            let info = reply.text().ok_or_else(|| Failure::broken(format!("INFO persistence is answered with {reply}")))?;
-            Ok(match told_by(&info, "rdb_changes_since_last_save") {
-                Some("0") => Look::Ready(()),
-                changes => Look::NotYet(format!("{} changes are in none", changes.unwrap_or("unknown"))),
-            })
-        })
-        .await
+    world.await_info(Duration::from_secs(20), "a snapshot of all writes", "rdb_changes_since_last_save", |changes| changes == 0).await
 }
 
 /// Deletes all keys in all databases, so that a later step can restore them.
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> Step {
-    let endpoint = world.endpoint(0).await?;
-    let answer = world.command(&endpoint, &["FLUSHALL"]).await;
-    let answer = answer.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
-    if answer == "OK" {
-        return Ok(());
-    }
-    Err(Failure::broken(format!("FLUSHALL answers {answer}")))
+    let deleted = world.in_database(0, &["FLUSHALL"]).await.map(drop);
+    deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))
 }
 
 /// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis loads it at its next start.
@@ -245,10 +220,18 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     let directory = world.setting("dir").await?;
     let file = world.setting("dbfilename").await?;
     // The document's own command: where it fails the document's backup does, a folder that may not be written to among the causes.
-    world.redis_cli(&container, &["--rdb", "/tmp/dump.rdb"]).await?.map_err(|said| {
-        let root = world.stage.place_of_field("/securityContext/readOnlyRootFilesystem").filter(|_| said.contains("Read-only"));
-        Failure::violated(format!("the document's backup fails: {said}")).pointing_to(root)
-    })?;
+    let login = world.endpoint(0).await?;
+    let command =
+        format!("exec redis-cli {} \"$@\" --rdb /tmp/dump.rdb", procedure::cli_flags(&world.stage.redis()?.role.server, login.port));
+    let mut words = vec!["sh", "-c", &command, "sh", "--no-auth-warning"];
+    words.extend(login.username.iter().flat_map(|user| ["--user", user]));
+    words.extend(login.password.iter().flat_map(|password| ["-a", password.expose()]));
+    let output = world.stage.target().await?.exec(&container, &words, b"").await?;
+    if output.code != 0 {
+        let error = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
+        let root = world.stage.place_of_field("/securityContext/readOnlyRootFilesystem").filter(|_| error.contains("Read-only"));
+        return Err(Failure::violated(format!("the document's backup fails: {error}")).pointing_to(root));
+    }
     // An empty dump would be ignored by everybody.
     let written = world.ledger().await?.acknowledged();
     let checked = world.stage.ask(&container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;

@@ -12,12 +12,10 @@ use crate::{
         Failure, Step, World,
         phrase::rows,
         servers::tenants::nobody_on,
-        stage::servers::{CALCULATOR, Server, Where, database, services, targets, variable},
+        stage::servers::{CALCULATOR, Server, database, services, targets, variable},
     },
-    traffic::{Endpoint, Secret},
 };
 use cucumber::{gherkin, then, when};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks which database each server uses. Needs a table with the port of each server and its database number.
@@ -115,26 +113,19 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
         let few = if all.is_empty() { "no server has" } else { "only one server has" };
         return Err(Failure::absent(format!("{few} a database number, and isolation needs two")));
     }
-    for (database, words) in &all {
-        let server = words.workload.name();
-        // As the server itself would: by its own words, and from its namespace.
-        let Where { host, port, password } = words.redis.clone();
-        let mut host = host.unwrap_or_else(|| "redis".into());
-        let namespace = words.workload.namespace();
-        if !host.contains('.') && namespace != world.stage.redis()?.workload.namespace {
-            host = format!("{host}.{namespace}");
+    for (database, server) in &all {
+        // As the server itself would connect, from its namespace.
+        let (name, namespace, mut endpoint) = (server.workload.name(), server.workload.namespace(), server.redis.clone());
+        if endpoint.host.is_empty() {
+            endpoint.host = "redis".into();
         }
-        if let Some(password) = &password {
-            world.stage.evidence().secret(password);
+        if !endpoint.host.contains('.') && namespace != world.stage.redis()?.workload.namespace {
+            endpoint.host = format!("{}.{namespace}", endpoint.host);
         }
-        let db = u32::try_from(*database).map_err(|_| Failure::violated(format!("{server} has the database number {database}")))?;
-        let endpoint = Endpoint { host, port: port.unwrap_or(6379), db, password: password.map(Secret::from), ..Endpoint::default() };
+        endpoint.password.iter().for_each(|password| world.stage.evidence().secret(password.expose()));
+        endpoint.db = u32::try_from(*database).map_err(|_| Failure::violated(format!("{name} has the database number {database}")))?;
         for tenant in 0..20 {
-            let key = format!("{server}:tenant:{tenant}");
-            let answer = world.command(&endpoint, &["SET", &key, server]).await?;
-            if answer != Value::String("OK".into()) {
-                return Err(Failure::broken(format!("SET {key} answers {answer}")));
-            }
+            world.command(&endpoint, &["SET", &format!("{name}:tenant:{tenant}"), name]).await?;
         }
     }
     world.data.servers = all.iter().map(|(database, server)| (server.workload.name().to_owned(), *database)).collect();
@@ -149,14 +140,12 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
         return Err(Failure::broken("no server's keys were written by an earlier step"));
     }
     for (server, database) in &servers {
-        let endpoint = world.endpoint(*database).await?;
-        let keys = world.command(&endpoint, &["KEYS", "*"]).await?;
-        let keys: Vec<&str> = keys.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let keys = world.keys(*database, "*").await?;
         let own = keys.iter().filter(|key| key.starts_with(&format!("{server}:"))).count();
         if own != 20 {
             return Err(Failure::violated(format!("{server} sees {own} of its own 20 keys in database {database}")));
         }
-        let is_foreign = |key: &&&str| servers.iter().any(|(other, _)| other != server && key.starts_with(&format!("{other}:")));
+        let is_foreign = |key: &&String| servers.iter().any(|(other, _)| other != server && key.starts_with(&format!("{other}:")));
         if let Some(key) = keys.iter().find(is_foreign) {
             let places = world.stage.databases()?.into_iter().filter(|other| other.database == Some(*database));
             return Err(

@@ -20,16 +20,20 @@ use crate::{
     manifest::{ManifestSet, ObjectKey, Roles},
     steps::{Failure, Step},
     target::{Applied, ContainerRef, Target},
+    wait::{Look, Until},
 };
 use serde_json::Value;
-use std::{cell::OnceCell, fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{cell::OnceCell, path::PathBuf, sync::Arc, time::Duration};
 use tempfile::TempDir;
 
 /// What a scenario runs on.
 pub(in crate::steps) struct Stage {
     pub(in crate::steps) case: Case,
     evidence: Evidence,
-    findings: Findings,
+    /// What the report says beside the outcome.
+    pub(in crate::steps) notes: Vec<String>,
+    /// The example programs that ran in the place of images.
+    pub(in crate::steps) fixtures: Vec<String>,
     pub(in crate::steps) derived: variants::confirm::Derived,
     places: Arc<Places>,
     target: Option<Arc<dyn Target>>,
@@ -42,7 +46,8 @@ pub(in crate::steps) struct Stage {
     /// Who is who in it, found out when it is first asked for: scripts are read for that.
     roles: OnceCell<Arc<Roles>>,
     applied: Option<Applied>,
-    mutated: bool,
+    /// The case's mutant has changed something.
+    pub(in crate::steps) mutated: bool,
     /// The set holds only what Redis needs, and has a stand-in for all that is in no file.
     is_complete: bool,
     /// The objects that were left out because the API server refuses them.
@@ -53,25 +58,13 @@ pub(in crate::steps) struct Stage {
     copy: Option<(PathBuf, TempDir)>,
 }
 
-impl fmt::Debug for Stage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Stage").field("mutated", &self.mutated).finish_non_exhaustive()
-    }
-}
-
-/// What the reader of the report should know beside the outcome.
-#[derive(Debug, Default)]
-struct Findings {
-    notes: Vec<String>,
-    fixtures: Vec<String>,
-}
-
 impl Stage {
     pub(in crate::steps) fn new(case: Case, places: Arc<Places>, evidence: Evidence) -> Self {
         Self {
             case,
             evidence,
-            findings: Findings::default(),
+            notes: Vec::new(),
+            fixtures: Vec::new(),
             derived: variants::confirm::Derived::default(),
             places,
             target: None,
@@ -89,11 +82,6 @@ impl Stage {
         }
     }
 
-    /// Whether the case's mutant has changed something.
-    pub(in crate::steps) fn mutated(&self) -> bool {
-        self.mutated
-    }
-
     /// Where this scenario's evidence goes.
     pub(in crate::steps) fn evidence(&self) -> &Evidence {
         &self.evidence
@@ -103,26 +91,9 @@ impl Stage {
     pub(in crate::steps) fn note(&mut self, note: impl Into<String>) {
         let note = note.into();
         self.evidence.timeline("note", serde_json::json!({ "note": note }));
-        if !self.findings.notes.contains(&note) {
-            self.findings.notes.push(note);
+        if !self.notes.contains(&note) {
+            self.notes.push(note);
         }
-    }
-
-    /// A fixture program helped: the verdict says so.
-    pub(in crate::steps) fn helped_by(&mut self, fixture: &str) {
-        if !self.findings.fixtures.iter().any(|known| known == fixture) {
-            self.findings.fixtures.push(fixture.to_owned());
-        }
-    }
-
-    /// What was noted.
-    pub(in crate::steps) fn notes(&self) -> &[String] {
-        &self.findings.notes
-    }
-
-    /// Which fixtures helped.
-    pub(in crate::steps) fn fixtures(&self) -> &[String] {
-        &self.findings.fixtures
     }
 
     /// Gathers what the target knows.
@@ -142,9 +113,7 @@ impl Stage {
     pub(in crate::steps) fn standing(&self) -> Option<&Arc<dyn Target>> {
         self.target.as_ref()
     }
-}
 
-impl Stage {
     /// What anything may take here for which no manifest and no document gives a time: image at hand, an empty or small data set, busy cores.
     pub(in crate::steps) fn patience(&self) -> Duration {
         self.places.patience()
@@ -199,11 +168,6 @@ impl Stage {
         }
     }
 
-    /// The mutant found what it changes.
-    pub(in crate::steps) fn mutant_was_at_work(&mut self) {
-        self.mutated = true;
-    }
-
     /// Speaks of this set from now on.
     pub(in crate::steps) fn keep_set(&mut self, set: Arc<ManifestSet>) {
         self.set = Some(set);
@@ -219,6 +183,17 @@ impl Stage {
     pub(in crate::steps) async fn live(&mut self, kind: &str, namespace: &str, name: &str) -> Step<Option<Value>> {
         let key = ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() };
         Ok(self.target().await?.get(&key).await?)
+    }
+
+    /// Polls the target at each of its changes until `poll` is ready.
+    pub(in crate::steps) async fn watch<T>(
+        &self,
+        limit: Duration,
+        what: String,
+        poll: impl AsyncFn(&dyn Target) -> Step<Look<T>>,
+    ) -> Step<T> {
+        let target = self.standing().ok_or_else(|| Failure::broken("nothing was applied by an earlier step"))?;
+        Until::within(limit).on(target.changes()).met(what, || poll(target.as_ref())).await
     }
 
     /// A command in a container, which must succeed.

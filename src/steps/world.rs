@@ -19,11 +19,11 @@ use crate::{
     traffic::Progress,
     verdict::Outcome,
 };
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 
 /// The state of one scenario.
-#[derive(cucumber::World, Debug)]
+#[derive(cucumber::World)]
 #[world(init = Self::without_case)]
 pub struct World {
     pub(super) stage: Stage,
@@ -33,6 +33,12 @@ pub struct World {
     pub(super) trial: Trial,
     pub(super) applications: Applications,
     pub(super) recommendations: Recommendations,
+}
+
+impl fmt::Debug for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("World").field("guarantee", &self.stage.case.guarantee).finish_non_exhaustive()
+    }
 }
 
 impl World {
@@ -63,7 +69,7 @@ impl World {
     /// Whether the case is no mutant's, or its mutant has changed something.
     #[must_use]
     pub fn mutated(&self) -> bool {
-        self.stage.mutated()
+        self.stage.mutated
     }
 
     /// The failure of a step, in the light of what stood in for parts of the manifests.
@@ -87,13 +93,13 @@ impl World {
     /// What was noted.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
-        self.stage.notes().to_vec()
+        self.stage.notes.clone()
     }
 
     /// Which fixtures helped.
     #[must_use]
     pub fn fixtures(&self) -> Vec<String> {
-        self.stage.fixtures().to_vec()
+        self.stage.fixtures.clone()
     }
 
     /// How clients fare that go on writing; nothing where none do.

@@ -13,7 +13,7 @@ pub(crate) mod topology;
 pub(crate) mod view;
 
 mod deadline;
-mod replies;
+pub(crate) mod replies;
 
 use crate::{fault::FaultError, target::TargetError, traffic::TrafficError};
 pub use capacity::{Capacity, Probe, WhenFull};

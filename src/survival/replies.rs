@@ -5,7 +5,7 @@ use crate::traffic::{Answer, Reply, Value};
 use std::collections::BTreeMap;
 
 /// A field of `INFO`.
-pub(super) fn field<'i>(info: &'i str, name: &str) -> Option<&'i str> {
+pub(crate) fn field<'i>(info: &'i str, name: &str) -> Option<&'i str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 

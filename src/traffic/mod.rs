@@ -20,6 +20,7 @@ mod strings;
 mod workload;
 mod writing;
 
+pub(crate) use agent::was_not_sent;
 pub use agent::{
     NOBODYS,
     wire::{Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing, Tally, Tls, Value, Verify, WriteKind},

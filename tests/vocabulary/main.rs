@@ -9,11 +9,17 @@ const AOF: &str = "appendonly yes\nappendfsync always";
 
 /// A StatefulSet with a claim and a Service. The Secret is mounted at `/secret`.
 fn redis(name: &str, config: &str, secret: &Value) -> String {
-    let config = json!(format!("protected-mode no\n{config}\n"));
+    let config = config.replace('\n', "\n    ");
     format!(
         "{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}, stringData: {secret}}}
 ---
-{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{redis.conf: {config}}}}}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{name: {name}}}
+data:
+  redis.conf: |
+    protected-mode no
+    {config}
 ---
 {{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: 6379}}]}}}}
 ---

@@ -43,6 +43,7 @@ Feature: Several Redis, in the steps of the vocabulary
 
     Scenario: no finding
       Given Redis "store" runs
+      And clients have written keys
       When Redis is deleted
       Then there is no finding "data-on-no-volume"
 

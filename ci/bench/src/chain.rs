@@ -49,10 +49,7 @@ fn chain(steps: &[&str], container: &Value, pod: &Value) -> Chain {
     // The probes of a frozen container run side by side: the later of both counts.
     let mut leaves = None;
     for step in steps {
-        if ["Redis runs from", "Redis is ready again", "Redis serves again", "Redis is rolled out anew"]
-            .iter()
-            .any(|words| step.contains(words))
-        {
+        if ["Redis runs", "Redis is ready", "Redis serves again", "Redis is rolled out"].iter().any(|words| step.contains(words)) {
             waits.extend(leaves.take());
             waits.push(ready(container));
         } else if step.contains("it leaves the Service within") {

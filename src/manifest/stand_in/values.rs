@@ -42,7 +42,7 @@ pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
         return Meaning::File;
     }
     let (mut found, mut others) = (Meaning::Word, Vec::new());
-    for word in words(entry).into_iter().chain(words(variable)) {
+    for word in words(entry).into_iter().chain(words(variable)).map(|word| word.to_uppercase()) {
         let meaning = match word.as_str() {
             "URL" | "URI" | "DSN" | "CONNECTION" | "CONNECTIONSTRING" => Meaning::Url,
             "ENDPOINT" | "ADDR" | "ADDRESS" => Meaning::Endpoint,
@@ -63,21 +63,16 @@ pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
     if is_ours && !is_secret { found } else { Meaning::Word }
 }
 
-/// The words of a name in capitals: `redis-url`, `REDIS_URL` and `redisUrl` have the same.
-fn words(name: &str) -> Vec<String> {
-    let mut words = vec![String::new()];
-    let mut was_small = false;
+/// The words of a name, in lower case: `redis-url`, `REDIS_URL` and `redisUrl` have the same.
+pub(crate) fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
     for letter in name.chars() {
-        if !letter.is_alphanumeric() || (was_small && letter.is_uppercase()) {
-            words.push(String::new());
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
         }
-        was_small = letter.is_lowercase();
-        if let (true, Some(word)) = (letter.is_alphanumeric(), words.last_mut()) {
-            word.extend(letter.to_uppercase());
-        }
+        spaced.push(if letter.is_alphanumeric() { letter } else { ' ' });
     }
-    words.retain(|word| !word.is_empty());
-    words
+    spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
 /// Where clients find the Redis of a set.

@@ -10,7 +10,7 @@ use crate::{
             variants::{access::TLS_SECRET, configure},
         },
     },
-    traffic::{Answer, Endpoint, Verify},
+    traffic::{Answer, Endpoint, Verify, was_not_sent},
     trust,
 };
 use cucumber::{given, then, when};
@@ -82,7 +82,7 @@ async fn tls_is_turned_on_with_that_secret(world: &mut World) -> Step {
 /// Redis must stop, and its log must contain this text.
 #[then(expr = "Redis does not start, and says {string}")]
 async fn redis_does_not_start_and_says(world: &mut World, words: String) -> Step {
-    world.stage.redis_ends_with(&words).await
+    world.redis_ends_with(&words).await
 }
 
 /// The ports on which somebody listens, by `/proc/net/tcp` and `/proc/net/tcp6`.
@@ -124,7 +124,7 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
             let is_sent_away = match &reply.answer {
                 Answer::Value(_) => false,
                 // A Redis that asks for a password speaks as well.
-                Answer::Refused(why) => why.contains("cannot connect"),
+                Answer::Refused(why) => was_not_sent(why),
                 Answer::Unknown(_) => true,
             };
             if !is_sent_away {

@@ -14,7 +14,7 @@ use crate::{
         Capability, ContainerRef,
         image::{CLIENT_IMAGE, GREETER, GREETER_PORT},
     },
-    traffic::{Answer, Client, Endpoint, Limits},
+    traffic::{Answer, Client, Endpoint, Limits, was_not_sent},
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
@@ -105,7 +105,7 @@ impl Stage {
 async fn reaches(client: &Client, host: &str, port: u16) -> Step<Result<String, String>> {
     let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
     Ok(match &reply.answer {
-        Answer::Refused(why) if why.contains("cannot connect") => Err(why.clone()),
+        Answer::Refused(why) if was_not_sent(why) => Err(why.clone()),
         _ => Ok(reply.to_string()),
     })
 }
@@ -161,14 +161,12 @@ impl World {
                 Ok::<_, Failure>(found)
             }));
             for (member, found) in members.iter().zip(found.await?) {
-                if found.is_ok() != *allowed {
-                    let (way, said) = match found {
-                        Ok(said) => ("reaches", said),
-                        Err(why) => ("does not reach", why),
-                    };
-                    let words = format!("{from} {way} port {port} of {} ({said})", member.name);
-                    return Err(Failure::violated(words).pointing_to(place));
-                }
+                let problem = match found {
+                    Ok(reply) if !allowed => format!("{from} reaches port {port} of {} ({reply})", member.name),
+                    Err(why) if *allowed => format!("{from} does not reach port {port} of {} ({why})", member.name),
+                    _ => continue,
+                };
+                return Err(Failure::violated(problem).pointing_to(place));
             }
         }
         unasked.map_or(Ok(()), |without| Err(nothing_stands_for(&without, &without.container)))

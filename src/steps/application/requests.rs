@@ -13,7 +13,7 @@ use crate::{
         },
     },
     target::{ContainerRef, Target},
-    traffic::{Called, Client, HttpRequest, McpEndpoint},
+    traffic::{Called, Client, HttpRequest, McpEndpoint, was_not_sent},
     wait::{Look, Until},
 };
 use cucumber::{
@@ -92,7 +92,7 @@ async fn a_command_is_run(world: &mut World, step: &gherkin::Step, command: Stri
     let set = world.stage.set()?;
     let (workload, container) = names::workload(&set, &name)?;
     let pods = workloads::running(world, &workload).await?;
-    let receiver = Receiver { containers: workloads::containers(&workload), place: workload.object.place.clone() };
+    let receiver = Receiver { workloads: vec![workload.object.key()], place: workload.object.place.clone() };
     exchange(world, step, Request::Command(container_in(&pods[0], container), unescaped(&command)), receiver).await
 }
 
@@ -121,7 +121,7 @@ fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
 
 /// What a request goes to.
 struct Receiver {
-    containers: Vec<(ObjectKey, String)>,
+    workloads: Vec<ObjectKey>,
     place: Place,
 }
 
@@ -151,7 +151,7 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<(Arc<Client>
     admit_clients(target.as_ref(), &key.namespace).await?;
     let client = Data::client_or_new(world.applications.clients.remove(&key.namespace), target, &key.namespace).await?;
     world.applications.clients.insert(key.namespace, Arc::clone(&client));
-    let receiver = Receiver { containers: behind.iter().flat_map(workloads::containers).collect(), place: first.object.place.clone() };
+    let receiver = Receiver { workloads: behind.iter().map(|workload| workload.object.key()).collect(), place: first.object.place.clone() };
     Ok((client, format!("http://{}:{port}{path}", key.name), receiver))
 }
 
@@ -159,7 +159,7 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<(Arc<Client>
 async fn exchange(world: &mut World, step: &gherkin::Step, request: Request, receiver: Receiver) -> Step {
     let target = world.stage.target().await?;
     let answer = Until::within(world.stage.patience()).met(format!("an answer to {}", request.title()), || request.send(target.as_ref()));
-    let answer = world.stage.while_these_start(receiver.containers, answer).await?;
+    let answer = world.stage.while_these_start(&receiver.workloads, answer).await?;
     let exchange = Exchange { request, answer, error_expected: false, position: step.position, place: receiver.place };
     exchange.record(world);
     // A write that failed unchecked would look like lost data later.
@@ -186,14 +186,14 @@ impl Request {
         let (status, text) = match self {
             Self::Http(client, request) => match client.http(request).await? {
                 Ok(answer) => (Status::Http(answer.status), lossy(&answer.body)),
-                Err(reason) if reason.contains(": not connected") => return Ok(Look::NotYet(reason)),
+                Err(reason) if was_not_sent(&reason) => return Ok(Look::NotYet(reason)),
                 Err(reason) => (Status::NoAnswer, reason),
             },
             Self::Tool { client, endpoint, name, arguments } => match client.call_tool_at(endpoint, name, arguments.clone()).await? {
                 Called::Done(Value::String(text)) => (Status::ToolResult, text),
                 Called::Done(content) => (Status::ToolResult, content.to_string()),
                 Called::Refused(reason) => (Status::ToolError, reason),
-                Called::Unreached(reason) if reason.contains(": not connected") => return Ok(Look::NotYet(reason)),
+                Called::Unreached(reason) if was_not_sent(&reason) => return Ok(Look::NotYet(reason)),
                 Called::Unreached(reason) | Called::Failed(reason) => (Status::NoAnswer, reason),
             },
             Self::Command(container, command) => {

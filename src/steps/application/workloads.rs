@@ -3,13 +3,12 @@
 use super::names;
 use crate::{
     fault::{Deletion, delete_pod, kill_container},
-    manifest::{ObjectKey, Workload, json::holds},
+    manifest::Workload,
     steps::{
-        Failure, Step, World,
-        stage::live::{container_in, describe, is_ending, is_of, probe_time, restarts},
+        Step, World,
+        stage::live::{container_in, is_ending, pods_of, restarts},
     },
     target::{ContainerRef, Kill},
-    wait::{Look, Until},
 };
 use cucumber::{given, then, when};
 use futures::future::try_join_all;
@@ -22,7 +21,7 @@ async fn the_workload_is_ready(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
     let (workload, _) = names::workload(&set, &name)?;
     start(world, &workload).await?;
-    ready(world, &workload, |_| true).await.map(drop)
+    world.stage.ready_pods(&workload.object.key(), |_| Ok(true)).await.map(drop)
 }
 
 /// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones are ready.
@@ -63,22 +62,23 @@ pub(super) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
         target.apply(&[scaled]).await?;
         world.stage.note(format!("{key} was scaled from 0 to {replicas}"));
     }
-    ready(world, workload, |_| true).await.map(drop)
+    world.stage.ready_pods(&key, |_| Ok(true)).await.map(drop)
 }
 
 /// The pods of a workload, at least one. They need not be ready any more: Redis may be down on purpose.
 pub(super) async fn running(world: &mut World, workload: &Workload<'_>) -> Step<Vec<Value>> {
     start(world, workload).await?;
     let key = workload.object.key();
-    let mut pods = world.stage.target().await?.list("Pod", Some(&key.namespace)).await?;
-    pods.retain(|pod| is_of(pod, &key) && !is_ending(pod) && pod["status"]["phase"] == "Running");
-    if pods.is_empty() { ready(world, workload, |_| true).await } else { Ok(pods) }
+    let mut pods = pods_of(world.stage.target().await?.as_ref(), &key).await?;
+    pods.retain(|pod| !is_ending(pod) && pod["status"]["phase"] == "Running");
+    if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 
 /// Waits until each pod is new or has restarted, and records the proof.
 async fn replaced(world: &mut World, workload: &Workload<'_>, old: &[Value], has_restarted: impl Fn(&Value, &Value) -> bool) -> Step {
     let is_new = |now: &Value| old.iter().all(|before| before["metadata"]["uid"] != now["metadata"]["uid"] || has_restarted(before, now));
-    let (key, new) = (workload.object.key(), ready(world, workload, is_new).await?);
+    let key = workload.object.key();
+    let new = world.stage.ready_pods(&key, |pod| Ok(is_new(pod))).await?;
     let proof = |pods: &[Value]| -> Value {
         pods.iter().map(|pod| json!({"uid": pod["metadata"]["uid"], "containers": pod["status"]["containerStatuses"]})).collect()
     };
@@ -88,26 +88,4 @@ async fn replaced(world: &mut World, workload: &Workload<'_>, old: &[Value], has
         world.redis_becomes_ready(None).await?;
     }
     Ok(())
-}
-
-/// Waits until the workload has all its pods, and each is ready and counts.
-async fn ready(world: &mut World, workload: &Workload<'_>, counts: impl Fn(&Value) -> bool) -> Step<Vec<Value>> {
-    let (key, target) = (workload.object.key(), world.stage.target().await?);
-    let until = Until::within(world.stage.patience() + probe_time(workload)).on(target.changes());
-    let pods = until.met::<_, Failure, _>(format!("the pods of {key} to be ready"), || async {
-        let live = target.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} was not applied")))?;
-        let wanted = live["spec"]["replicas"].as_u64().or(live["status"]["desiredNumberScheduled"].as_u64()).unwrap_or(1).max(1);
-        let mut pods = target.list("Pod", Some(&key.namespace)).await?;
-        pods.retain(|pod| is_of(pod, &key) && !is_ending(pod));
-        if pods.len() as u64 >= wanted && pods.iter().all(|pod| holds(pod, "Ready") && counts(pod)) {
-            return Ok(Look::Ready(pods));
-        }
-        Ok(Look::NotYet(describe(&pods, &target.list("Event", Some(&key.namespace)).await?, &key)))
-    });
-    world.stage.while_these_start(containers(workload), pods).await
-}
-
-/// The containers of a workload, for a wait that ends when one crash-loops.
-pub(super) fn containers(workload: &Workload<'_>) -> Vec<(ObjectKey, String)> {
-    workload.containers().map(|container| (workload.object.key(), container.name().to_owned())).collect()
 }

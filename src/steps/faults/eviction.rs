@@ -3,19 +3,17 @@
 use super::node::last_victim;
 use crate::{
     fault::key_of,
-    manifest::json::holds,
-    steps::{
-        Failure, Step, World,
-        stage::{Stage, live::is_ending},
-    },
+    manifest::{ObjectKey, Place, json::holds},
+    steps::{Failure, Step, World, stage::Stage},
     survival::{
         Event,
         run::{Run, Victim},
     },
-    target::{Capability, TargetError},
+    target::{Capability, Target, TargetError},
     wait::{Look, Until},
 };
 use cucumber::{then, when};
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus as Status};
 use std::time::Duration;
 
 /// A moment after pods or a budget have changed, its status says so.
@@ -26,7 +24,15 @@ const COUNTED: Duration = Duration::from_secs(10);
 async fn a_redis_is_evicted(world: &mut World) -> Step {
     world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
     world.steady_run().await?;
-    world.stage.budgets_have_counted().await?;
+    // A budget that has not seen the last pod allows one eviction too many, or none.
+    let pods = world.stage.redis_pods().await?.len();
+    let has_counted = |status: &Status| {
+        status.current_healthy == status.expected_pods && usize::try_from(status.current_healthy).is_ok_and(|healthy| healthy >= pods)
+    };
+    for budget in &world.stage.redis()?.role.budgets {
+        let counted = world.stage.await_budget(budget, "count every Redis as healthy", has_counted).await;
+        counted.map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
+    }
     let evict = async |run: &Run| {
         let victim = run.choose(Victim::Redis).await?.swap_remove(0);
         let pod = run.deployment.key(&victim);
@@ -50,7 +56,7 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let first = last_victim(world.run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
     let others = || pods.iter().filter(|pod| pod["metadata"]["name"] != first.as_str());
-    if pods.iter().any(|pod| pod["metadata"]["name"] == first.as_str() && !is_ending(pod) && holds(pod, "Ready")) {
+    if pods.iter().any(|pod| pod["metadata"]["name"] == first.as_str() && holds(pod, "Ready")) {
         return Err(Failure::broken(format!("{first} was back before another one could be evicted")));
     }
     for pod in others() {
@@ -68,45 +74,43 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
 
 /// Reads the PodDisruptionBudget's status: how many pods must stay healthy, and how many it covers.
 #[then(expr = "the budget keeps {int} of {int} available")]
-async fn the_budget_keeps_available(world: &mut World, available: u64, all: u64) -> Step {
-    let (target, redis, place) = (world.stage.target().await?, world.stage.redis()?, world.stage.place_of_budget());
+async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> Step {
+    let (redis, place) = (world.stage.redis()?, world.stage.place_of_budget());
     let [budget] = &redis.role.budgets[..] else {
         return Err(Failure::violated(format!("{} budgets are for Redis", redis.role.budgets.len())).pointing_to(place));
     };
-    Until::within(COUNTED)
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("{budget} to keep {available} of {all}"), || async {
-            let status = target.get(budget).await?.map(|budget| budget["status"].clone()).unwrap_or_default();
-            let (kept, of) = (&status["desiredHealthy"], &status["expectedPods"]);
-            Ok(if *kept == available && *of == all { Look::Ready(()) } else { Look::NotYet(format!("it keeps {kept} of {of}")) })
-        })
-        .await
-        .map_err(|failure| failure.pointing_to(place))
+    let keeps = |status: &Status| (status.desired_healthy, status.expected_pods) == (available, all);
+    world.stage.await_budget(budget, &format!("keep {available} of {all}"), keeps).await.map(drop)
+}
+
+/// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of them.
+#[then(expr = "the budget keeps a majority of {int} available")]
+async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
+    let budgets = world.stage.redis()?.role.budgets;
+    let budget = budgets.first().ok_or_else(|| Failure::absent("no PodDisruptionBudget selects Redis"))?;
+    let kept =
+        world.stage.await_budget(budget, &format!("cover {pods} pods"), |status| status.expected_pods == pods).await?.desired_healthy;
+    if kept > pods / 2 {
+        return Ok(());
+    }
+    let failure = Failure::violated(format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"));
+    Err(failure.pointing_to(world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable")))
 }
 
 impl Stage {
-    /// Waits until the budgets of Redis count all its pods as healthy: one that has not seen the last of them allows an eviction too many, or
-    /// none.
-    async fn budgets_have_counted(&mut self) -> Step {
-        let (target, redis) = (self.target().await?, self.redis()?);
-        for budget in &redis.role.budgets {
-            Until::within(self.patience())
-                .on(target.changes())
-                .met::<_, Failure, _>(format!("{budget} to count every Redis as healthy"), || async {
-                    let pods = redis.pods(target.as_ref()).await?.iter().filter(|pod| !is_ending(pod)).count();
-                    let status = target.get(budget).await?.map(|budget| budget["status"].clone()).unwrap_or_default();
-                    let (healthy, all) = (status["currentHealthy"].as_u64().unwrap_or_default(), status["expectedPods"].as_u64());
-                    let counted = Some(healthy) == all && usize::try_from(healthy).is_ok_and(|healthy| healthy >= pods);
-                    Ok(if counted { Look::Ready(()) } else { Look::NotYet(format!("it counts {healthy} of {pods}")) })
-                })
-                .await
-                .map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
-        }
-        Ok(())
+    async fn await_budget(&self, budget: &ObjectKey, what: &str, fits: impl Fn(&Status) -> bool) -> Step<Status> {
+        let poll = async |target: &dyn Target| {
+            let live: Option<PodDisruptionBudget> = target.get(budget).await?.map(serde_json::from_value).transpose()?;
+            let status = live.and_then(|live| live.status).unwrap_or_default();
+            let seen =
+                format!("it keeps {} of {}, and {} are healthy", status.desired_healthy, status.expected_pods, status.current_healthy);
+            Ok(if fits(&status) { Look::Ready(status) } else { Look::NotYet(seen) })
+        };
+        self.watch(self.patience(), format!("{budget} to {what}"), poll).await.map_err(|late| late.pointing_to(self.place_of_budget()))
     }
 
-    /// Where the budget of Redis stands, or its workload where it has none.
-    fn place_of_budget(&self) -> Option<crate::manifest::Place> {
+    /// The location of Redis' budget, or of its workload if it has none.
+    fn place_of_budget(&self) -> Option<Place> {
         self.place_around(|redis| redis.role.budgets.clone(), "/spec")
     }
 }

@@ -8,12 +8,12 @@ use crate::{
         Failure, Step, World,
         stage::{
             Stage,
-            live::{is_ending, last_event_of},
+            live::{last_event_of, pods_of, volume_at},
             workload::Redis,
         },
     },
-    target::Capability,
-    wait::{Look, Until},
+    target::{Capability, Target},
+    wait::Look,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
@@ -26,7 +26,7 @@ use std::{
 #[then("no two Redis run on the same node")]
 async fn no_two_on_the_same_node(world: &mut World) -> Step {
     let mut nodes: BTreeMap<String, String> = BTreeMap::new();
-    for pod in world.stage.redis_pods().await?.iter().filter(|pod| !is_ending(pod)) {
+    for pod in &world.stage.redis_pods().await? {
         let (node, name) = (json::text(pod, "/spec/nodeName").to_owned(), json::text(pod, "/metadata/name").to_owned());
         if let Some(other) = nodes.insert(node.clone(), name.clone()) {
             return Err(Failure::violated(format!("{other} and {name} both run on {node}")).pointing_to(world.stage.place_of_affinity()));
@@ -85,25 +85,41 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 /// One Redis pod must stay Pending because its anti-affinity rule forbids the nodes that are left.
 #[then("a Redis waits for a node of its own")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
-    let (target, redis, place) = (world.stage.target().await?, world.stage.redis()?, world.stage.place_of_affinity());
-    let wanted = redis.role.server.replicas.unwrap_or(1);
-    let told = Until::within(Duration::from_secs(60))
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("a pod of {} that no node takes", redis.workload), || async {
-            let pods = redis.pods(target.as_ref()).await?;
-            let placed = pods.iter().filter(|pod| json::has(pod, "/spec/nodeName")).count();
-            if u64::try_from(placed).is_ok_and(|placed| placed >= wanted) {
-                return Err(Failure::violated(format!("all {wanted} Redis were put on the nodes that are left, two on one")));
+    let waits = world.await_pending(&["anti-affinity", "topology spread"]).await;
+    waits.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
+}
+
+/// The pod must be Pending, and an event must name the missing PersistentVolumeClaim.
+#[then("the Redis pod waits for its claim")]
+async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
+    let redis = world.stage.redis()?;
+    let missing = || Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir));
+    world.await_pending(&[redis.claim().ok_or_else(missing)?]).await
+}
+
+impl World {
+    /// Waits for a Redis pod that the scheduler refuses with one of these texts.
+    async fn await_pending(&mut self, reasons: &[&str]) -> Step {
+        let redis = self.stage.redis()?;
+        let wanted = redis.role.server.replicas.unwrap_or(1);
+        let poll = async |target: &dyn Target| {
+            let (placed, pending): (Vec<_>, Vec<_>) =
+                pods_of(target, &redis.workload).await?.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
+            if placed.len() as u64 >= wanted {
+                let nodes: Vec<&str> = placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
+                return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", "))));
             }
             let events = target.list("Event", Some(&redis.workload.namespace)).await?;
-            let waits = pods.iter().filter(|pod| !json::has(pod, "/spec/nodeName")).map(|pod| last_event_of(&events, pod));
-            let waits = waits.into_iter().find(|event| event.contains("anti-affinity") || event.contains("topology spread"));
-            Ok(waits.map_or_else(|| Look::NotYet(format!("{placed} of {wanted} are on a node")), Look::Ready))
-        })
-        .await
-        .map_err(|failure| failure.pointing_to(place))?;
-    world.stage.note(told);
-    Ok(())
+            let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
+            let refusal = last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
+            Ok(refusal
+                .map_or_else(|| Look::NotYet(format!("{} of {wanted} are on a node; {}", placed.len(), last.join("; "))), Look::Ready))
+        };
+        let what = format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
+        let refusal = self.stage.watch(Duration::from_secs(60), what, poll).await?;
+        self.stage.note(format!("the pod is Pending: {refusal}"));
+        Ok(())
+    }
 }
 
 /// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage class.
@@ -121,7 +137,7 @@ async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step 
 async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
     let mut seen = BTreeSet::new();
-    for pod in world.stage.redis_pods().await?.iter().filter(|pod| !is_ending(pod)) {
+    for pod in &world.stage.redis_pods().await? {
         let name = key_of(pod).name;
         let Some(key) = claim_of(pod, &redis) else {
             return Err(Failure::violated(format!("{name} keeps its data on no claim")).pointing_to(place));
@@ -151,7 +167,7 @@ async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
     let (redis, target) = (world.stage.redis()?, world.stage.target().await?);
     let pods = world.stage.redis_pods().await?;
     let mut now = BTreeSet::new();
-    for key in pods.iter().filter(|pod| !is_ending(pod)).filter_map(|pod| claim_of(pod, &redis)) {
+    for key in pods.iter().filter_map(|pod| claim_of(pod, &redis)) {
         let live = target.get(&key).await?.ok_or_else(|| Failure::violated(format!("{key} is gone")))?;
         now.insert(identity(&live));
     }
@@ -168,10 +184,7 @@ fn identity(claim: &Value) -> String {
 
 /// The claim on which the Redis of a live pod keeps its data.
 fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
-    let container = json::list(pod, "/spec/containers").iter().find(|json| json["name"] == redis.container.as_str())?;
-    let path = redis.role.data.mount_path.as_str();
-    let mount = json::list(container, "/volumeMounts").iter().find(|mount| mount["mountPath"] == path)?;
-    let volume = json::list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
+    let volume = volume_at(pod, &redis.container, &redis.role.data.mount_path)?;
     let name = volume.pointer("/persistentVolumeClaim/claimName")?.as_str()?.to_owned();
     Some(ObjectKey { kind: "PersistentVolumeClaim".into(), namespace: redis.workload.namespace.clone(), name })
 }

@@ -1,13 +1,13 @@
 //! Phrases about claims and storage classes.
 
 use crate::{
-    manifest::{Object, ObjectKey, Quantity, json},
+    manifest::{Object, ObjectKey, Quantity, json, pointer},
     steps::{
         Failure, Step, World,
         stage::{live::last_event, variants::persist_literally},
     },
-    target::{Capability, Target},
-    wait::{Look, Until},
+    target::{Capability, Target, TargetError},
+    wait::Look,
 };
 use cucumber::{given, then, when};
 use serde_json::{Value, json};
@@ -56,19 +56,11 @@ async fn the_claim_has_the_only_mode(world: &mut World, name: String, namespace:
 #[then(expr = "the claim {string} in namespace {string} names no storage class")]
 async fn the_claim_names_no_class(world: &mut World, name: String, namespace: String) -> Step {
     let claim = claim(world, &namespace, &name)?;
-    // How a class was named before the field was there; API servers still heed it.
-    if let Some(class) = claim.json["metadata"]["annotations"].get(CLASS_ANNOTATION) {
-        return Err(Failure::violated_at(
-            claim.place.clone(),
-            format!("its annotation {CLASS_ANNOTATION} names the class {}", class.as_str().unwrap_or_default()),
-        ));
-    }
-    match claim.json.pointer("/spec/storageClassName") {
-        None | Some(Value::Null) => Ok(()),
-        Some(class) => Err(Failure::violated_at(
-            claim.place_of("/spec/storageClassName"),
-            format!("it names the class {}", class.as_str().unwrap_or_default()),
-        )),
+    // API servers still read the annotation, which is older than the field.
+    let fields = [pointer::join("/metadata/annotations", CLASS_ANNOTATION), "/spec/storageClassName".into()];
+    match fields.iter().find_map(|field| Some((field, claim.str_at(field)?))) {
+        Some((field, class)) => Err(Failure::violated_at(claim.place_of(field), format!("it names the class {class}"))),
+        None => Ok(()),
     }
 }
 
@@ -77,27 +69,19 @@ async fn the_claim_names_no_class(world: &mut World, name: String, namespace: St
 async fn the_claim_is_bound(world: &mut World, name: String, namespace: String, seconds: u64) -> Step {
     let key = claim(world, &namespace, &name)?.key();
     let target = world.stage.target().await?;
-    match is_bound(target.as_ref(), &key, Duration::from_secs(seconds)).await {
+    let poll = async |target: &dyn Target| {
+        let phase = target.get(&key).await?.unwrap_or_default()["status"]["phase"].take();
+        let event = last_event(&target.list("Event", Some(&key.namespace)).await?, &key);
+        Ok(if phase == "Bound" { Look::Ready(()) } else { Look::NotYet(format!("it is {phase}; {event}")) })
+    };
+    match world.stage.watch(Duration::from_secs(seconds), format!("{key} to be bound"), poll).await {
         Err(late) if is_overlooked(target.as_ref(), &key).await? => {
-            is_bound(target.as_ref(), &key, SCHEDULER).await?;
+            world.stage.watch(SCHEDULER, format!("{key} to be bound"), poll).await?;
             world.stage.note(format!("bound after the scheduler had taken its pod up again, which it had put aside: {late}"));
             Ok(())
         }
         bound => bound,
     }
-}
-
-async fn is_bound(target: &dyn Target, key: &ObjectKey, limit: Duration) -> Step {
-    Until::within(limit)
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("{key} to be bound"), || async {
-            let phase = phase(target.get(key).await?.as_ref());
-            if phase == "Bound" {
-                return Ok(Look::Ready(()));
-            }
-            Ok(Look::NotYet(format!("it is {phase}; {}", last_event(&target.list("Event", Some(&key.namespace)).await?, key))))
-        })
-        .await
 }
 
 /// Whether a pod was put aside since its claim had no class, which it has now: the two news reach the scheduler by different ways, and the
@@ -130,21 +114,17 @@ async fn it_is_bound_in_the_class(world: &mut World, class: String) -> Step {
 #[then(expr = "the claim {string} in namespace {string} is Pending, and the event names {string}")]
 async fn the_claim_is_pending(world: &mut World, name: String, namespace: String, words: String) -> Step {
     let key = claim_key(&namespace, &name);
-    let target = world.stage.target().await?;
-    let told = Until::within(Duration::from_secs(30))
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("an event of {key} that names {words:?}"), || async {
-            let phase = phase(target.get(&key).await?.as_ref());
-            if phase != "Pending" {
-                let claim = world.stage.set().ok().and_then(|set| set.get(&key).map(|claim| claim.place_of("/spec")));
-                let failure = Failure::violated(format!("{key} is {phase}, not Pending"));
-                return Err(failure.pointing_to(claim.or_else(|| world.stage.place_of_data())));
-            }
-            let event = last_event(&target.list("Event", Some(&namespace)).await?, &key);
-            Ok(if event.contains(&words) { Look::Ready(event) } else { Look::NotYet(event) })
-        })
-        .await?;
-    world.stage.note(format!("{key} is Pending: {told}"));
+    let poll = async |target: &dyn Target| {
+        let phase = target.get(&key).await?.unwrap_or_default()["status"]["phase"].take();
+        if phase != "Pending" {
+            let place = world.stage.set()?.get(&key).map(|claim| claim.place_of("/spec")).or_else(|| world.stage.place_of_data());
+            return Err(Failure::violated(format!("{key} is {phase}, not Pending")).pointing_to(place));
+        }
+        let event = last_event(&target.list("Event", Some(&namespace)).await?, &key);
+        Ok(if event.contains(&words) { Look::Ready(event) } else { Look::NotYet(event) })
+    };
+    let event = world.stage.watch(Duration::from_secs(30), format!("an event of {key} that names {words:?}"), poll).await?;
+    world.stage.note(format!("{key} is Pending: {event}"));
     Ok(())
 }
 
@@ -213,12 +193,11 @@ async fn the_claim_is_patched(world: &mut World, name: String, namespace: String
         )));
     }
     let answer = target.patch(&key, &json!({ "spec": { "resources": { "requests": { "storage": size } } } })).await;
-    let outcome = match answer {
-        Ok(_) => Ok(()),
-        Err(crate::target::TargetError::Refused { reason, .. }) => Err(reason),
-        Err(other) => return Err(other.into()),
+    let refusal = match answer {
+        Err(TargetError::Refused { reason, .. }) => Some(reason),
+        answer => answer.map(|_| None)?,
     };
-    world.data.growth = Some(Growth { key, size, before: before["status"]["capacity"]["storage"].clone(), outcome });
+    world.data.growth = Some(Growth { key, size, before: before["status"]["capacity"]["storage"].clone(), refusal });
     Ok(())
 }
 
@@ -228,14 +207,14 @@ pub(in crate::steps) struct Growth {
     key: ObjectKey,
     size: String,
     before: Value,
-    outcome: Result<(), String>,
+    refusal: Option<String>,
 }
 
 /// After a patch of the claim: the volume must grow, or the cluster must say that its storage class cannot grow.
 #[then("it has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     let growth = world.data.growth.take().ok_or_else(|| Failure::broken("no claim was patched by an earlier step"))?;
-    if let Err(reason) = growth.outcome {
+    if let Some(reason) = growth.refusal {
         if reason.trim().is_empty() {
             return Err(Failure::violated("the patch was refused without a reason"));
         }
@@ -245,19 +224,12 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
         world.stage.note(format!("the patch to {} is refused: {reason}", growth.size));
         return Ok(());
     }
-    let target = world.stage.target().await?;
-    let key = growth.key;
-    Until::within(Duration::from_secs(20))
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("{key} to hold {}, for the patch was accepted", growth.size), || async {
-            let capacity = target.get(&key).await?.map(|claim| claim["status"]["capacity"]["storage"].clone()).unwrap_or_default();
-            Ok(if capacity == growth.size.as_str() {
-                Look::Ready(())
-            } else {
-                Look::NotYet(format!("the patch was accepted and the capacity is {capacity}, before it was {}", growth.before))
-            })
-        })
-        .await?;
+    let poll = async |target: &dyn Target| {
+        let capacity = target.get(&growth.key).await?.unwrap_or_default()["status"]["capacity"]["storage"].take();
+        let seen = format!("the patch was accepted and the capacity is {capacity}, before it was {}", growth.before);
+        Ok(if capacity == growth.size.as_str() { Look::Ready(()) } else { Look::NotYet(seen) })
+    };
+    world.stage.watch(Duration::from_secs(20), format!("{} to hold {}", growth.key, growth.size), poll).await?;
     world.stage.note(format!("the claim has grown to {}", growth.size));
     Ok(())
 }
@@ -273,8 +245,7 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
 /// Applies the overlay with this name from the manifests' folder `overlays`, without waiting for Redis.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
-    let set = world.stage.take_set(&variant).await?;
-    world.stage.apply(&set.objects).await
+    world.stage.apply_changed(&variant, |_, _| Ok(())).await
 }
 
 /// Mounts the claim at the data directory as the document says, with nothing else that this would need, and applies that.
@@ -292,14 +263,6 @@ fn is_at_least(quantity: &Value, other: &str) -> bool {
 fn is_about_growing(reason: &str) -> bool {
     let reason = reason.to_lowercase();
     ["resize", "expand", "expansion"].iter().any(|word| reason.contains(word))
-}
-
-/// `Bound`, `Pending`, or that there is none.
-fn phase(claim: Option<&Value>) -> String {
-    match claim {
-        None => "not there".into(),
-        Some(claim) => claim["status"]["phase"].as_str().unwrap_or("without a phase").to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@ use crate::{
         Failure, Step, World,
         stage::{
             Stage,
-            live::{describe, is_of},
+            live::{describe, pods_of},
             obstacles::nothing_stands_for,
         },
     },
-    target::{RESTARTS, hopeless},
-    wait::{Look, Until},
+    target::{RESTARTS, Target, hopeless},
+    wait::Look,
 };
 use cucumber::then;
 use serde_json::{Value, json};
@@ -33,19 +33,16 @@ pub(in crate::steps) fn lone_pod(namespace: &str, name: &str, labels: &Value, us
 
 impl Stage {
     /// The address of a pod that stands by itself, once it is ready.
-    pub(in crate::steps) async fn address_of(&mut self, pod: &ObjectKey) -> Step<String> {
-        let target = self.target().await?;
-        Until::within(self.patience())
-            .on(target.changes())
-            .met::<_, Failure, _>(format!("{pod} to be ready"), || async {
-                let Some(live) = target.get(pod).await? else { return Ok(Look::NotYet("it is not there".into())) };
-                if let Some(obstacle) = hopeless(&live, "", RESTARTS) {
-                    return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
-                }
-                let address = live["status"]["podIP"].as_str().filter(|_| holds(&live, "Ready"));
-                Ok(address.map_or_else(|| Look::NotYet(live["status"].to_string()), |address| Look::Ready(address.to_owned())))
-            })
-            .await
+    pub(in crate::steps) async fn address_of(&self, pod: &ObjectKey) -> Step<String> {
+        let poll = async |target: &dyn Target| {
+            let Some(live) = target.get(pod).await? else { return Ok(Look::NotYet("it is not there".into())) };
+            if let Some(obstacle) = hopeless(&live, "", RESTARTS) {
+                return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
+            }
+            let address = live["status"]["podIP"].as_str().filter(|_| holds(&live, "Ready"));
+            Ok(address.map_or_else(|| Look::NotYet(live["status"].to_string()), |address| Look::Ready(address.to_owned())))
+        };
+        self.watch(self.patience(), format!("{pod} to be ready"), poll).await
     }
 }
 
@@ -53,7 +50,6 @@ impl Stage {
 #[then("every pod has the account and the configuration that it asks for")]
 async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     let set = world.stage.set()?;
-    let target = world.stage.target().await?;
     let applied = world.stage.applied()?.clone();
     // What asks for no pod now has none: scaled to zero, or due at another time.
     let asks = |object: &&Object| object.kind() != "CronJob" && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0));
@@ -62,28 +58,24 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     if workloads.is_empty() {
         return Err(Failure::violated("the set has no pod at all"));
     }
-    Until::within(world.stage.patience())
-        .on(target.changes())
-        .met::<_, Failure, _>("every workload to have its pods", || async {
-            for key in &workloads {
-                let mut own = target.list("Pod", Some(&key.namespace)).await?;
-                own.retain(|pod| is_of(pod, key));
-                if !own.is_empty() && own.iter().all(was_tried) {
-                    continue;
-                }
-                // A target may make no pod of which no container can run. Behind an init container that was not started, no other one starts.
-                let is_idle = own.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
-                let idle = applied.without_program.iter().find(|without| is_idle && without.owner == *key);
-                let mut init =
-                    own.iter().flat_map(|pod| json::list(pod, "/status/initContainerStatuses")).filter(|status| lacks_image(status));
-                if let Some(without) = idle.or_else(|| init.find_map(|status| applied.left_out(key, json::text(status, "/name")))) {
-                    return Err(nothing_stands_for(without, &without.container));
-                }
-                return Ok(Look::NotYet(describe(&own, &target.list("Event", Some(&key.namespace)).await?, key)));
+    let poll = async |target: &dyn Target| {
+        for key in &workloads {
+            let own = pods_of(target, key).await?;
+            if !own.is_empty() && own.iter().all(was_tried) {
+                continue;
             }
-            Ok(Look::Ready(()))
-        })
-        .await
+            // A target may make no pod of which no container can run. Behind an init container that was not started, no other one starts.
+            let is_idle = own.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
+            let idle = applied.without_program.iter().find(|without| is_idle && without.owner == *key);
+            let mut init = own.iter().flat_map(|pod| json::list(pod, "/status/initContainerStatuses")).filter(|status| lacks_image(status));
+            if let Some(without) = idle.or_else(|| init.find_map(|status| applied.left_out(key, json::text(status, "/name")))) {
+                return Err(nothing_stands_for(without, &without.container));
+            }
+            return Ok(Look::NotYet(describe(&own, &target.list("Event", Some(&key.namespace)).await?, key)));
+        }
+        Ok(Look::Ready(()))
+    };
+    world.stage.watch(world.stage.patience(), "every workload to have its pods".into(), poll).await
 }
 
 /// Fails if pods start only because of a stand-in. The built-in document lists a ServiceAccount and one ConfigMap, and no Secret.

@@ -39,7 +39,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
             "the master stays the same for {duration}",
         ],
     ),
-    ("Checks", &["checks.rs"]),
+    ("Checks", &["checks.rs", "recommendations.rs"]),
     (
         "Your application",
         &[
@@ -63,10 +63,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ),
     ("More about data", &["data.rs"]),
     ("Events as `verify PATH` judges them", &["survival/"]),
-    (
-        "Rollouts, nodes and evictions",
-        &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "manifests/budget.rs", "faults/placement.rs"],
-    ),
+    ("Rollouts, nodes and evictions", &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "faults/placement.rs"]),
     (
         "Probes and outages",
         &["Redis is away", "Redis is there again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],
@@ -91,7 +88,6 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
         &["manifests.rs", "manifests/pods.rs", "manifests/exposure.rs", "manifests/secrets.rs", "manifests/kustomization.rs"],
     ),
     ("Passwords, TLS and network policies", &["access/passwords.rs", "access/tls.rs", "access/visitors.rs", "access/peers.rs"]),
-    ("Recommendations and rules", &["recommendations.rs"]),
     ("Runbooks and documented commands", &["runbook.rs", "runbook/"]),
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
     ("Applications that cache in Redis", &["servers/cache/"]),

@@ -1,14 +1,13 @@
 //! Phrases about memory: eviction under pressure, and head-room over the store.
 
 use crate::{
-    manifest::ObjectKey,
-    steps::{Failure, Step, World, redis::told_by, stage::Stage},
-    target::{ContainerRef, Process, Target, TargetError},
+    steps::{Failure, Step, World},
+    survival::{replies, run::Run, view::Member},
     traffic::{Answer, Client, Endpoint, Load, Tally},
     wait::{Look, Until},
 };
 use cucumber::{then, when};
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, time::Duration};
 
 /// Bytes of a value: large enough to fill a store of hundreds of megabytes in a second or two, small against it, and with its header
 /// still in the largest of jemalloc's small classes, 14 KiB: what is larger takes a page more than itself, a quarter of it.
@@ -58,7 +57,7 @@ impl Death {
 /// A number that `INFO` gives.
 pub(in crate::steps) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -> Step<u64> {
     let info = world.command(endpoint, &["INFO", "all"]).await?;
-    let value = told_by(info.as_str().unwrap_or_default(), name);
+    let value = replies::field(info.as_str().unwrap_or_default(), name);
     value.and_then(|value| value.parse().ok()).ok_or_else(|| Failure::broken(format!("INFO has no {name}")))
 }
 
@@ -282,33 +281,29 @@ async fn the_store_is_filled(world: &mut World) -> Step {
     // As many as fill the store twice: every key of the first filling makes room for one of another length.
     let mean = (MIXED.start + MIXED.end) as u64 / 2;
     let twice = most * 2 / mean;
-    let container = world.stage.redis_container().await?;
-    let target = world.stage.target().await?;
     // Before the first write: filling the store may be enough to be killed.
-    let before = target.process(&container).await?;
+    let run = world.run().await?;
+    let before = run.master();
     let mut all = Tally::default();
     let mixed = Load::set("key:{}", 0..twice, MIXED.start).spread(MIXED.end - MIXED.start);
     load(&client, &endpoint, mixed, &mut all).await?;
-    let mut death = None;
-    if is_alive(&target, &container, &before, &client, &endpoint).await? {
+    let mut death = death_of(&run, &before, 0).await?;
+    if death.is_none() {
         let used = figure(world, &endpoint, "used_memory").await?;
         if used < most / 10 * 9 {
             return Err(Failure::broken(format!("the store holds {used} bytes of {most}, and was to be full")));
         }
         let resident = figure(world, &endpoint, "used_memory_rss").await?;
         world.stage.note(format!("the full store of {} MB takes {} MB of memory", used >> 20, resident >> 20));
-    } else {
-        death = Some(world.stage.death(&container, &before, 0).await?);
     }
     let mut held = Vec::new();
     let mut bytes = 0;
     while death.is_none() && bytes < MOST {
         let holding = client.hold(&endpoint, REPLIES).await;
         bytes += REPLIES;
-        if is_alive(&target, &container, &before, &client, &endpoint).await? {
+        death = death_of(&run, &before, bytes).await?;
+        if death.is_none() {
             held.push(holding?);
-        } else {
-            death = Some(world.stage.death(&container, &before, bytes).await?);
         }
     }
     for holding in held {
@@ -318,51 +313,19 @@ async fn the_store_is_filled(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Whether the same Redis as before answers; a process that is being killed is still listed for a moment, and answers no more.
-async fn is_alive(
-    target: &Arc<dyn Target>,
-    container: &ContainerRef,
-    before: &Process,
-    client: &Client,
-    endpoint: &Endpoint,
-) -> Step<bool> {
-    Until::within(Duration::from_secs(60))
-        .met::<_, Failure, _>("Redis to answer or to end", || async {
-            match target.process(container).await {
-                Ok(now) if now.restarts == before.restarts => {}
-                Ok(_) | Err(TargetError::Missing(_)) => return Ok(Look::Ready(false)),
-                Err(error) => return Err(error.into()),
+/// Waits until the same process answers, or its container has restarted.
+async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>> {
+    let poll = || async {
+        let view = run.poll().await?;
+        Ok(match view.members.iter().find(|member| (&member.uid, &member.container) == (&before.uid, &before.container)) {
+            Some(Member { restarts, last_exit: Some((reason, _)), .. }) if *restarts > before.restarts => {
+                Look::Ready(Some(Death { unread, reason: reason.clone() }))
             }
-            let answer = client.command(endpoint, &["PING"]).await?;
-            Ok(if answer.is_pong() { Look::Ready(true) } else { Look::NotYet(answer.to_string()) })
+            Some(now) if now.answers() && now.run_id == before.run_id => Look::Ready(None),
+            _ => Look::NotYet(view.to_string()),
         })
-        .await
-}
-
-impl Stage {
-    /// What the container's status tells of the end of this process.
-    async fn death(&mut self, container: &ContainerRef, before: &Process, unread: u64) -> Step<Death> {
-        let target = self.target().await?;
-        let key = ObjectKey { kind: "Pod".into(), namespace: container.namespace.clone(), name: container.pod.clone() };
-        let reason = Until::within(Duration::from_secs(10))
-            .on(target.changes())
-            .met::<_, Failure, _>(format!("the status of {container} to tell of its end"), || async {
-                let pod = target.get(&key).await?.unwrap_or_default();
-                let statuses = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
-                let Some(status) = statuses.into_iter().find(|status| status["name"] == container.container.as_str()) else {
-                    return Ok(Look::NotYet(format!("{key} has no status of it")));
-                };
-                // An earlier end is not this one.
-                let earlier = u64::from(before.restarts);
-                let states = [&status["state"]["terminated"], &status["lastState"]["terminated"]];
-                let restarts = status["restartCount"].as_u64().unwrap_or_default();
-                let ended = states.into_iter().zip([restarts >= earlier, restarts > earlier]);
-                let reason = ended.filter(|(_, is_this)| *is_this).find_map(|(state, _)| state["reason"].as_str());
-                Ok(reason.map_or_else(|| Look::NotYet(status.to_string()), |reason| Look::Ready(reason.to_owned())))
-            })
-            .await?;
-        Ok(Death { unread, reason })
-    }
+    };
+    Until::within(Duration::from_secs(70)).met("Redis to answer or to restart", poll).await
 }
 
 /// Redis must have survived the full memory and 64 MB of unread replies without an OOM kill.

@@ -1,8 +1,9 @@
 //! Phrases about a master, its replicas and the Sentinels that watch them.
 
 use crate::{
-    steps::{Failure, Step, World, redis::told_by, stage::obstacles::nothing_stands_for},
+    steps::{Failure, Step, World, stage::obstacles::nothing_stands_for},
     survival::{
+        replies,
         run::{Goal, Run},
         view::Monitor,
     },
@@ -117,12 +118,11 @@ async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
 async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
-    let master = world.endpoint(0).await?;
-    let keys = world.command(&master, &["DBSIZE"]).await?;
+    let keys = world.in_database(0, &["DBSIZE"]).await?;
     let keys = keys.as_u64().filter(|keys| *keys > 0).ok_or_else(|| Failure::broken(format!("its cache has {keys} keys")))?;
     let delay = (seconds * 1_000_000 / keys).to_string();
     // In microseconds for each key.
-    world.command(&master, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
+    world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
 }
 
 /// The `quorum` of each Sentinel must be the smallest majority: 2 of 3, or 3 of 5.
@@ -167,7 +167,7 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     let doubt = stands_in.then(|| format!("{image} was not pulled, so its version is unknown"));
     for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
-        let version = info.as_str().and_then(|info| told_by(info, "redis_version"));
+        let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
         let version = version.ok_or_else(|| Failure::broken(format!("{} does not tell its version", member.name)))?.to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");

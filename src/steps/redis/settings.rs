@@ -1,22 +1,22 @@
 //! Phrases about settings that a document tells to put into Redis' own configuration.
 
 use crate::{
-    manifest::{ManifestSet, Quantity, json, roles},
+    manifest::{ManifestSet, Quantity, roles},
     steps::{
         Failure, Step, World,
-        redis::told_by,
         stage::{
-            Stage,
+            live::{container_in, pods_of, restarts},
             variants::edit::{Program, add_options},
             workload::Redis,
         },
     },
+    target::Target,
     traffic::{Answer, Endpoint, Load},
-    wait::{Look, Until},
+    wait::Look,
 };
 use cucumber::{gherkin, given, then, when};
 use serde_json::Value;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// Keys that are overwritten, how often, and the bytes of a value: together well over the 64 MB below which nothing is rewritten.
 const KEYS: u64 = 1000;
@@ -24,68 +24,54 @@ const TIMES: u64 = 10;
 const VALUE: usize = 14_000;
 
 /// The files of all ConfigMaps.
-pub(in crate::steps) fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
+fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
     let maps = set.objects.iter_mut().filter(|object| object.json["kind"] == "ConfigMap");
     maps.filter_map(|object| object.json["data"].as_object_mut()).flat_map(|data| data.values_mut())
 }
 
-/// The set with each line of a text in the place of the one that sets the same, in whichever file of a ConfigMap that is.
-/// A setting that no file has becomes an option.
-fn pasted(set: &ManifestSet, text: &str) -> Step<ManifestSet> {
-    let mut set = set.clone();
+/// Puts each line in the place of the one that sets the same, in any file of a ConfigMap. A setting that no file has becomes an option.
+fn paste(set: &mut ManifestSet, text: &str) -> Step {
     for line in text.lines().filter(|line| !line.is_empty()) {
         let name = line.split(' ').next().unwrap_or_default();
         let sets_it = |line: &str| line.split_whitespace().next() == Some(name);
-        let file = files(&mut set).find(|file| file.as_str().is_some_and(|text| text.lines().any(sets_it)));
-        let Some(file) = file else {
-            let (id, option) = (Redis::in_set(&set, None)?.role.server.id, format!("--{line}"));
-            add_options(&mut set, &id, Program::Redis, &option.split_whitespace().map(|word| word.trim_matches('"')).collect::<Vec<_>>())?;
+        let Some(file) = files(set).find(|file| file.as_str().is_some_and(|text| text.lines().any(sets_it))) else {
+            let (id, option) = (Redis::in_set(set, None)?.role.server.id, format!("--{line}"));
+            add_options(set, &id, Program::Redis, &option.split_whitespace().map(|word| word.trim_matches('"')).collect::<Vec<_>>())?;
             continue;
         };
         let lines = file.as_str().unwrap_or_default().lines().map(|old| if sets_it(old) { line } else { old });
         *file = lines.flat_map(|line| [line, "\n"]).collect::<String>().into();
     }
-    Ok(set)
-}
-
-impl Stage {
-    /// Applies the set of that name with the settings that the step quotes.
-    async fn apply_with(&mut self, name: &str, step: &gherkin::Step) -> Step {
-        let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
-        let set = Arc::new(pasted(self.take_set(name).await?.as_ref(), text)?);
-        self.keep_set(Arc::clone(&set));
-        self.apply(&set.objects).await
-    }
-
-    /// Waits for a Redis whose last words hold these.
-    pub(in crate::steps) async fn redis_ends_with(&mut self, words: &str) -> Step {
-        let (limit, redis, target) = (self.start_limit()?, self.redis()?, self.target().await?);
-        Until::within(limit)
-            .on(target.changes())
-            .met::<_, Failure, _>(format!("a Redis that ends with {words:?}"), || async {
-                let mut last = String::from("none has ended");
-                for pod in redis.pods(target.as_ref()).await? {
-                    // Before its first end a container has no earlier instance.
-                    let mut statuses = json::list(&pod, "/status/containerStatuses").iter();
-                    if !statuses.any(|status| status["name"] == redis.container.as_str() && status["restartCount"].as_u64() > Some(0)) {
-                        continue;
-                    }
-                    // A cluster may have cleared away the last instance while the next one is on its way.
-                    last = match target.logs(&redis.container_in(&pod), true).await {
-                        Ok(log) => String::from_utf8_lossy(&log).into_owned(),
-                        Err(error) => error.to_string(),
-                    };
-                    if last.contains(words) {
-                        return Ok(Look::Ready(()));
-                    }
-                }
-                Ok(Look::NotYet(last))
-            })
-            .await
-    }
+    Ok(())
 }
 
 impl World {
+    /// Applies the variant with the settings that the step quotes.
+    async fn apply_with(&mut self, name: &str, step: &gherkin::Step) -> Step {
+        let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
+        self.stage.apply_changed(name, |_, set| paste(set, text)).await
+    }
+
+    /// Waits for a Redis that has exited with this text in its log.
+    pub(in crate::steps) async fn redis_ends_with(&mut self, text: &str) -> Step {
+        let redis = self.stage.redis()?;
+        let poll = async |target: &dyn Target| {
+            let mut last = String::from("none has ended");
+            for pod in pods_of(target, &redis.workload).await?.iter().filter(|pod| restarts(pod, &redis.container) > 0) {
+                // A cluster may have removed the last container while the next one starts.
+                let log = target.logs(&container_in(pod, &redis.container), true).await;
+                last = log.map_or_else(|error| error.to_string(), |log| String::from_utf8_lossy(&log).into_owned());
+                if last.contains(text) {
+                    return Ok(Look::Ready(last.lines().rfind(|line| line.contains(text)).unwrap_or("nothing").to_owned()));
+                }
+            }
+            Ok(Look::NotYet(last))
+        };
+        let line = self.stage.watch(self.stage.start_limit()?, format!("a Redis that ends with {text:?}"), poll).await?;
+        self.stage.note(format!("Redis exits and logs {line}"));
+        Ok(())
+    }
+
     /// A setting of this running Redis, or of its manifests if `CONFIG` is disabled; `None` if they leave the default.
     pub(in crate::steps) async fn setting_at(&mut self, endpoint: &Endpoint, name: &str) -> Step<Option<String>> {
         let reply = self.reply(endpoint, &["CONFIG", "GET", name]).await?;
@@ -127,27 +113,27 @@ impl World {
 /// Replaces lines of the Redis configuration by those below the phrase and applies the manifests, without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
-    world.stage.apply_with(".", step).await
+    world.apply_with(".", step).await
 }
 
 /// Replaces lines of the Redis configuration by those below the phrase and waits until Redis is ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
-    world.stage.apply_with(".", step).await?;
+    world.apply_with(".", step).await?;
     world.runs_with_settings(step).await
 }
 
 /// Applies this overlay with the configuration lines below the phrase and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {
-    world.stage.apply_with(&variant, step).await?;
+    world.apply_with(&variant, step).await?;
     world.runs_with_settings(step).await
 }
 
 /// Redis must reject this line of its configuration and stop.
 #[then(expr = "Redis does not start, and names the line {string}")]
 async fn redis_does_not_start(world: &mut World, line: String) -> Step {
-    world.stage.redis_ends_with(&format!(">>> '{line}'")).await
+    world.redis_ends_with(&format!(">>> '{line}'")).await
 }
 
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
@@ -198,12 +184,8 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
 /// Writes 1000 keys ten times over, 140 MB in all, so that the append-only file grows.
 #[when("the same keys are overwritten again and again")]
 async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
-    let (endpoint, client) = (world.endpoint(0).await?, world.client().await?);
     for _ in 0..TIMES {
-        let tally = client.load(&endpoint, Load::set("aikernel_{}", 0..KEYS, VALUE)).await?;
-        if tally.acknowledged < KEYS {
-            return Err(Failure::broken(format!("only {} of {KEYS} writes were acknowledged", tally.acknowledged)));
-        }
+        world.load(0, Load::set("aikernel_{}", 0..KEYS, VALUE), KEYS).await?;
     }
     Ok(())
 }
@@ -211,21 +193,12 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
 /// Waits until Redis has compacted the append-only file to three quarters of what was written, or less.
 #[then("the append-only file is rewritten without what is gone")]
 async fn the_file_is_rewritten(world: &mut World) -> Step {
-    let (endpoint, client, place) =
-        (world.endpoint(0).await?, world.client().await?, world.stage.place_of_setting(&["auto-aof-rewrite-percentage"]));
     let written = KEYS * TIMES * VALUE as u64;
     // What is written during the first rewrite, which begins at 64 MB, may be there still: less than a second one is worth.
     let most = written * 3 / 4;
-    Until::within(Duration::from_secs(20))
-        .met::<_, Failure, _>(format!("an append-only file of at most {most} of the {written} bytes that were written"), || async {
-            let reply = client.command(&endpoint, &["INFO", "persistence"]).await?;
-            let info = reply.text().unwrap_or_default();
-            let size: Option<u64> = told_by(&info, "aof_current_size").and_then(|size| size.parse().ok());
-            let size = size.ok_or_else(|| Failure::broken(format!("INFO does not tell the size of the append-only file: {reply}")))?;
-            Ok(if size <= most { Look::Ready(()) } else { Look::NotYet(format!("it has {size} bytes")) })
-        })
-        .await
-        .map_err(|failure| failure.pointing_to(place))
+    let what = format!("an append-only file of at most {most} of the {written} bytes that were written");
+    let rewritten = world.await_info(Duration::from_secs(20), &what, "aof_current_size", |size| size <= most).await;
+    rewritten.map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["auto-aof-rewrite-percentage"])))
 }
 
 #[cfg(test)]
@@ -235,9 +208,9 @@ mod tests {
     #[test]
     fn a_line_takes_the_place_of_the_one_that_sets_the_same() {
         let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { redis.conf: \"maxmemory 1gb\\nmaxmemory-policy noeviction\\n\" }\n";
-        let set = ManifestSet::parse(text, std::path::Path::new("a.yaml")).expect("manifests");
-        let changed = pasted(&set, "\nmaxmemory 4gb  # more\n").unwrap_or_else(|failure| panic!("{failure}"));
-        assert_eq!(changed.objects[0].json["data"]["redis.conf"], "maxmemory 4gb  # more\nmaxmemory-policy noeviction\n");
-        assert!(pasted(&set, "appendonly no").is_err());
+        let mut set = ManifestSet::parse(text, std::path::Path::new("a.yaml")).expect("manifests");
+        paste(&mut set, "\nmaxmemory 4gb  # more\n").unwrap_or_else(|failure| panic!("{failure}"));
+        assert_eq!(set.objects[0].json["data"]["redis.conf"], "maxmemory 4gb  # more\nmaxmemory-policy noeviction\n");
+        assert!(paste(&mut set, "appendonly no").is_err());
     }
 }

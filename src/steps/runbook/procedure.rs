@@ -12,7 +12,7 @@ use cucumber::{gherkin, then, when};
 use serde_json::json;
 
 /// The flags with which `redis-cli` reaches a server from its own container.
-fn cli_flags(server: &Server, port: u16) -> String {
+pub(super) fn cli_flags(server: &Server, port: u16) -> String {
     let tls = server.entrance().1;
     let authority = tls.and(server.config.value("tls-ca-cert-file")).and_then(|path| shlex::try_quote(path).ok());
     let authority = authority.map(|path| format!(" --tls --cacert {path}"));

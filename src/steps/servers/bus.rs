@@ -1,10 +1,10 @@
 //! Phrases about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
 
 use crate::{
-    manifest::{ManifestSet, ObjectKey, Place, Workload, json::holds},
+    manifest::{ManifestSet, ObjectKey, Place, Workload},
     steps::{
         Failure, Step, World,
-        stage::{invented::supply, live::is_of, servers::ports_of},
+        stage::{invented::supply, servers::ports_of},
     },
     traffic::{Client, HttpRequest, Limits},
     wait::{Look, Until},
@@ -74,17 +74,10 @@ fn led_astray(set: &ManifestSet) -> Option<Place> {
 /// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP requests.
 #[given("the dispatcher is ready")]
 async fn the_dispatcher_is_ready(world: &mut World) -> Step {
-    let (Dispatcher { workload, url, client }, target) = (dispatcher(world).await?, world.stage.target().await?);
-    let programs = || vec![(workload.clone(), String::new())];
-    let ready =
-        Until::within(world.stage.patience()).on(target.changes()).met::<_, Failure, _>(format!("a ready pod of {workload}"), || async {
-            let pods = target.list("Pod", Some(&workload.namespace)).await?;
-            let ready = pods.iter().any(|pod| is_of(pod, &workload) && holds(pod, "Ready"));
-            Ok(if ready { Look::Ready(()) } else { Look::NotYet("none is ready".into()) })
-        });
+    let Dispatcher { workload, url, client } = dispatcher(world).await?;
     let is_example = world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == workload);
     let misfit = is_example.then(|| format!("the example dispatcher may not fit the command, ports and probes of {workload}"));
-    world.stage.while_these_start(programs(), ready).await.map_err(|failure| failure.unless(misfit))?;
+    world.stage.ready_pods(&workload, |_| Ok(true)).await.map_err(|failure| failure.unless(misfit))?;
     // Ready is not yet reachable: its Service learns of it a moment later.
     let request = HttpRequest { method: "GET".into(), url, ..HttpRequest::default() };
     let answer = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("{workload} to answer"), || async {
@@ -97,7 +90,8 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
             Err(reason) => Look::NotYet(reason),
         })
     });
-    world.stage.while_these_start(programs(), async { answer.await.map_err(|failure| failure.unless(Some(OTHER_API.into()))) }).await
+    let answer = async { answer.await.map_err(|failure| failure.unless(Some(OTHER_API.into()))) };
+    world.stage.while_these_start(std::slice::from_ref(&workload), answer).await
 }
 
 impl Dispatcher {
@@ -272,8 +266,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
 #[then("its stream is gone")]
 async fn its_stream_is_gone(world: &mut World) -> Step {
     let job = submitted(world)?;
-    let endpoint = world.endpoint(0).await?;
-    match world.command(&endpoint, &["EXISTS", &job.stream]).await?.as_i64() {
+    match world.in_database(0, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),
         _ => Err(Failure::violated(format!("the job is done and the stream {} still exists", job.stream))),
     }

@@ -1,8 +1,7 @@
 //! Steps that compare a Markdown table with a document or with the manifests. Headings and spelling are the team's own.
 
-use super::tenants::words;
 use crate::{
-    manifest::Place,
+    manifest::{Place, words},
     runbook::{Document, Row, Table},
     steps::{Failure, Step, World, phrase::rows},
 };

@@ -1,8 +1,7 @@
 //! Adds a server from the tree's template by the document's steps, for trees without a runbook.
 
-use super::tenants::words;
 use crate::{
-    manifest::{ManifestSet, Object, Place},
+    manifest::{ManifestSet, Object, Place, words},
     steps::{Failure, Step, World, stage::servers},
 };
 use cucumber::when;

@@ -6,7 +6,7 @@ use crate::{
     manifest::{Object, Workload},
     steps::{
         Failure, Step,
-        stage::{Stage, live::is_of},
+        stage::{Stage, live::pods_of},
     },
     target::{Manner, Obstacle, RESTARTS, WithoutProgram, hopeless},
 };
@@ -39,9 +39,8 @@ impl Stage {
             let Some(object) = set.get(&id.workload).filter(|_| roles.servers().any(|server| server.id.workload == id.workload)) else {
                 continue;
             };
-            let pods = target.list("Pod", Some(&id.workload.namespace)).await?;
-            let mut pods = pods.iter().filter(|pod| is_of(pod, &id.workload));
-            let Some((pod, obstacle)) = pods.find_map(|pod| Some((key_of(pod).name, obstacle_of(pod, &id.name)?))) else { continue };
+            let pods = pods_of(target.as_ref(), &id.workload).await?;
+            let Some((pod, obstacle)) = pods.iter().find_map(|pod| Some((key_of(pod).name, obstacle_of(pod, &id.name)?))) else { continue };
             let failure = self.not_started(object, &pod, &obstacle).await;
             let Some(cause) = failure.cause().filter(|_| failure.is_violation()).cloned() else { continue };
             let image = object.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();

@@ -11,7 +11,7 @@ use crate::{
         Failure, Step,
         stage::{
             Stage,
-            live::{is_ending, is_of},
+            live::{container_in, is_ending, pods_of},
         },
     },
     target::{Capability, ContainerRef, Obstacle, RESTARTS, Target, hopeless},
@@ -29,35 +29,27 @@ const ALL_THE_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 const REPEATS: usize = 5;
 
 impl Stage {
-    /// Waits for an answer of programs, each given by its workload and its container, but not once one of them crash-loops.
-    pub(in crate::steps) async fn while_these_start<T>(
-        &mut self,
-        programs: Vec<(ObjectKey, String)>,
-        wait: impl Future<Output = Step<T>>,
-    ) -> Step<T> {
-        let target = self.target().await?;
-        let missing_tool = self.missing_tool(programs.iter().map(|(workload, _)| workload.clone()).collect()).await?;
-        let ended = Until::within(ALL_THE_TIME).on(target.changes()).every(Duration::from_secs(1)).met::<_, Failure, _>(
-            "a program that does not start",
-            || async {
-                for (workload, container) in &programs {
-                    let mut pods = target.list("Pod", Some(&workload.namespace)).await?;
-                    pods.retain(|pod| is_of(pod, workload) && !is_ending(pod));
-                    if let Some((pod, obstacle)) = pods.iter().find_map(|pod| Some((pod, hopeless(pod, container, RESTARTS)?))) {
-                        return Ok(Look::Ready((workload.clone(), key_of(pod).name, obstacle)));
+    /// Waits for `wait`, but ends as soon as a container of these workloads cannot start.
+    pub(in crate::steps) async fn while_these_start<T>(&mut self, workloads: &[ObjectKey], wait: impl Future<Output = Step<T>>) -> Step<T> {
+        let (target, set) = (self.target().await?, self.set()?);
+        let missing_tool = self.missing_tool(workloads.iter().cloned().collect()).await?;
+        let poll = || async {
+            for workload in workloads.iter().filter_map(|key| set.get(key).and_then(Workload::of)) {
+                for pod in pods_of(target.as_ref(), &workload.object.key()).await?.iter().filter(|pod| !is_ending(pod)) {
+                    if let Some(obstacle) = workload.containers().find_map(|container| hopeless(pod, container.name(), RESTARTS)) {
+                        return Ok(Look::Ready((workload.object, key_of(pod).name, obstacle)));
                     }
                 }
-                Ok(Look::NotYet("all start".into()))
-            },
-        );
-        let (workload, pod, obstacle) = tokio::select! {
+            }
+            Ok(Look::NotYet("all start".into()))
+        };
+        let ended = Until::within(ALL_THE_TIME).on(target.changes()).every(Duration::from_secs(1));
+        let (object, pod, obstacle) = tokio::select! {
             biased;
             answer = wait => return answer,
             missing = missing_tool => return Err(missing?),
-            ended = ended => ended?,
+            ended = ended.met::<_, Failure, _>("a program that does not start", poll) => ended?,
         };
-        let set = self.set()?;
-        let object = set.get(&workload).ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))?;
         Err(self.not_started(object, &pod, &obstacle).await)
     }
 
@@ -187,16 +179,12 @@ impl Stage {
 /// The running containers whose script may hold up a server.
 async fn starting_containers(target: &dyn Target, workload: &ObjectKey, roles: &Roles) -> Step<Vec<ContainerRef>> {
     let mut running = Vec::new();
-    for pod in target.list("Pod", Some(&workload.namespace)).await?.iter().filter(|pod| is_of(pod, workload)) {
+    for pod in &pods_of(target, workload).await? {
         let is_server = |status: &&Value| roles.servers().any(|server| server.id.workload == *workload && status["name"] == server.id.name);
         let init = list(pod, "/status/initContainerStatuses").iter().filter(|_| pod["status"]["phase"] == "Pending");
         let servers = list(pod, "/status/containerStatuses").iter().filter(is_server);
         let statuses = init.chain(servers).filter(|status| status["state"]["running"].is_object());
-        running.extend(statuses.map(|status| ContainerRef {
-            namespace: workload.namespace.clone(),
-            pod: key_of(pod).name,
-            container: text(status, "/name").to_owned(),
-        }));
+        running.extend(statuses.map(|status| container_in(pod, text(status, "/name"))));
     }
     Ok(running)
 }

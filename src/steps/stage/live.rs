@@ -1,13 +1,67 @@
-//! Live pods and events as steps read them; it waits for nothing and judges nothing.
+//! Reads the live pods and events of any workload, and waits for its pods.
 
-pub(in crate::steps) use crate::target::is_of;
 use crate::{
     fault::key_of,
-    manifest::{ObjectKey, Workload},
-    target::ContainerRef,
+    manifest::{
+        ObjectKey, Workload,
+        json::{condition, holds, list, text},
+    },
+    steps::{Failure, Step, stage::Stage},
+    target::{ContainerRef, Target, is_of},
+    wait::{Look, Until},
 };
 use serde_json::Value;
-use std::time::Duration;
+use std::{cell::Cell, path::Path, time::Duration};
+
+/// The pods of a workload, terminating ones included.
+pub(in crate::steps) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> Step<Vec<Value>> {
+    let mut pods = target.list("Pod", Some(&workload.namespace)).await?;
+    pods.retain(|pod| is_of(pod, workload));
+    Ok(pods)
+}
+
+impl Stage {
+    /// Waits until `is_done` accepts the workload's pods and the number that it asks for. A container that cannot start ends the wait.
+    pub(in crate::steps) async fn await_pods(
+        &mut self,
+        key: &ObjectKey,
+        is_done: impl Fn(&[Value], u64) -> Step<bool>,
+    ) -> Step<Vec<Value>> {
+        let (target, unschedulable) = (self.target().await?, Cell::new(false));
+        let limit = self.patience() + self.set()?.get(key).and_then(Workload::of).as_ref().map(start_time).unwrap_or_default();
+        let poll = || async {
+            let live = target.get(key).await?.ok_or_else(|| Failure::broken(format!("{key} was not applied")))?;
+            let wanted = live["spec"]["replicas"].as_u64().or(live["status"]["desiredNumberScheduled"].as_u64()).unwrap_or(1).max(1);
+            let pods = pods_of(target.as_ref(), key).await?;
+            unschedulable.set(pods.iter().filter_map(|pod| condition(pod, "PodScheduled")).any(|scheduled| scheduled["status"] == "False"));
+            if is_done(&pods, wanted)? {
+                return Ok(Look::Ready(pods.into_iter().filter(|pod| !is_ending(pod)).collect()));
+            }
+            Ok(Look::NotYet(describe(&pods, &target.list("Event", Some(&key.namespace)).await?, key)))
+        };
+        let wait = Until::within(limit).on(target.changes()).met(format!("the pods of {key} to be ready"), poll);
+        let pods = self.while_these_start(std::slice::from_ref(key), wait).await;
+        pods.map_err(|failure| failure.unless(unschedulable.get().then(|| format!("no node here can run {key}"))))
+    }
+
+    /// Waits until the workload has all its pods, and each is ready and `counts`.
+    pub(in crate::steps) async fn ready_pods(&mut self, key: &ObjectKey, counts: impl Fn(&Value) -> Step<bool>) -> Step<Vec<Value>> {
+        let is_done = |pods: &[Value], wanted| {
+            let staying = pods.iter().filter(|pod| !is_ending(pod));
+            let fits = staying.map(|pod| Ok(counts(pod)? && holds(pod, "Ready"))).collect::<Step<Vec<bool>>>()?;
+            Ok(fits.len() as u64 >= wanted && !fits.contains(&false))
+        };
+        self.await_pods(key, is_done).await
+    }
+}
+
+/// The volume that holds this directory of a container.
+pub(in crate::steps) fn volume_at<'p>(pod: &'p Value, container: &str, directory: &str) -> Option<&'p Value> {
+    let container = list(pod, "/spec/containers").iter().find(|other| other["name"] == container)?;
+    let mounts = list(container, "/volumeMounts").iter().filter(|mount| Path::new(directory).starts_with(text(mount, "/mountPath")));
+    let deepest = mounts.max_by_key(|mount| text(mount, "/mountPath").len())?;
+    list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == deepest["name"])
+}
 
 /// Whether the pod is about to be gone.
 pub(in crate::steps) fn is_ending(pod: &Value) -> bool {
@@ -67,7 +121,7 @@ fn words(event: &Value) -> String {
 }
 
 /// Whether an object makes the pods of the workload: it is the workload, or its replica set or job, `name-hash`.
-pub(in crate::steps) fn makes(workload: &ObjectKey, object: &Value) -> bool {
+fn makes(workload: &ObjectKey, object: &Value) -> bool {
     let (kind, name) = (object["kind"].as_str().unwrap_or_default(), object["name"].as_str().unwrap_or_default());
     let of_a_set = || name.strip_prefix(&workload.name)?.strip_prefix('-').map(|rest| !rest.contains('-'));
     kind == workload.kind && name == workload.name || matches!(kind, "ReplicaSet" | "Job") && of_a_set().unwrap_or_default()
@@ -84,15 +138,17 @@ pub(in crate::steps) fn container_in(pod: &Value, container: &str) -> ContainerR
     ContainerRef { namespace: key.namespace, pod: key.name, container: container.to_owned() }
 }
 
-/// The time that the probes allow for a start. A StatefulSet starts one pod after the other.
-pub(in crate::steps) fn probe_time(workload: &Workload<'_>) -> Duration {
-    let probes = workload.containers().flat_map(|container| ["startupProbe", "readinessProbe"].map(|probe| container.json.get(probe)));
-    let seconds = probes.flatten().map(|probe| {
+/// How long the manifests let a workload take until its pods are ready.
+pub(super) fn start_time(workload: &Workload<'_>) -> Duration {
+    let seconds = |probe: &Value, threshold: &str, default: u64| {
         let field = |name: &str, default| probe[name].as_u64().unwrap_or(default);
-        field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field("failureThreshold", 3)
-    });
-    let pods = workload.replicas().filter(|_| workload.object.kind() == "StatefulSet").unwrap_or(1).max(1);
-    Duration::from_secs(seconds.sum::<u64>() * pods)
+        if probe.is_null() { 0 } else { field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field(threshold, default) }
+    };
+    let of = |json: &Value| seconds(&json["startupProbe"], "failureThreshold", 3) + seconds(&json["readinessProbe"], "successThreshold", 1);
+    let (spec, probes) = (&workload.object.json["spec"], workload.containers().map(|container| of(container.json)).max().unwrap_or(0));
+    let is_ordered = workload.object.kind() == "StatefulSet" && spec["podManagementPolicy"] != "Parallel";
+    let pods = workload.replicas().filter(|_| is_ordered).unwrap_or(1).max(1);
+    Duration::from_secs((probes + spec["minReadySeconds"].as_u64().unwrap_or(0)) * pods)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::{
     },
     target::{Capability, WithoutProgram},
 };
+use std::collections::BTreeSet;
 
 /// Where the number of pods is written.
 pub(in crate::steps) fn replicas_place(set: &ManifestSet, redis: &Redis) -> Place {
@@ -59,8 +60,8 @@ impl Stage {
             return Err(nothing_stands_for(without, program));
         }
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
-        let programs: Vec<_> = fixtures.map(|fixture| fixture.program.clone()).collect();
-        programs.iter().for_each(|program| self.helped_by(program));
+        let programs: BTreeSet<_> = fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
+        self.fixtures = programs.into_iter().collect();
         self.needs_real_settings(workload)
     }
 }

@@ -1,7 +1,7 @@
 //! The servers that share a Redis, as their manifests configure them.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectKey, Place, Workload},
+    manifest::{ManifestSet, Object, ObjectKey, Place, Workload, selector},
     steps::{Step, stage::Stage},
     traffic::Endpoint,
 };
@@ -21,16 +21,8 @@ pub(in crate::steps) struct Server {
     pub(in crate::steps) database: Option<u64>,
     /// Where its number is set; else where it begins.
     pub(in crate::steps) place: Place,
-    /// Where its environment says that Redis is.
-    pub(in crate::steps) redis: Where,
-}
-
-/// A server's own words about Redis; what is missing has the document's default.
-#[derive(Clone, Debug, Default)]
-pub(in crate::steps) struct Where {
-    pub(in crate::steps) host: Option<String>,
-    pub(in crate::steps) port: Option<u16>,
-    pub(in crate::steps) password: Option<String>,
+    /// Redis as its environment has it. The host is empty if it names none.
+    pub(in crate::steps) redis: Endpoint,
 }
 
 impl Stage {
@@ -65,13 +57,8 @@ pub(in crate::steps) fn ports_of(set: &ManifestSet, workload: &ObjectKey) -> Opt
 /// The Services that select the workload's pods.
 pub(in crate::steps) fn services<'set>(set: &'set ManifestSet, workload: &Workload<'set>) -> impl Iterator<Item = &'set Object> {
     let (labels, namespace) = (workload.labels(), workload.object.namespace().to_owned());
-    set.of_kind("Service").filter(move |service| {
-        let selector = service.at("/spec/selector").and_then(Value::as_object);
-        let selects = |selector: &serde_json::Map<String, Value>| {
-            !selector.is_empty() && selector.iter().all(|(name, value)| labels.get(name) == Some(value))
-        };
-        service.namespace() == namespace && selector.is_some_and(selects)
-    })
+    let selects = move |service: &Object| selector::selects(&service.json["spec"]["selector"], labels);
+    set.of_kind("Service").filter(move |service| service.namespace() == namespace && selects(service))
 }
 
 /// What the environment of the workload's containers gives a name, and where.
@@ -92,19 +79,12 @@ pub(in crate::steps) fn database(set: &ManifestSet, workload: &Workload<'_>) -> 
 }
 
 /// Where the server's environment says that Redis is.
-fn redis_of(set: &ManifestSet, workload: &Workload<'_>) -> Where {
-    if let Some(address) = variable(set, workload, "REDIS_URL").and_then(|(address, _)| address.parse::<Endpoint>().ok()) {
-        return Where {
-            host: Some(address.host),
-            port: Some(address.port),
-            password: address.password.map(|password| password.expose().to_owned()),
-        };
-    }
-    Where {
-        host: variable(set, workload, "REDIS_HOST").map(|(host, _)| host),
-        port: variable(set, workload, "REDIS_PORT").and_then(|(port, _)| port.trim().parse().ok()),
-        password: variable(set, workload, "REDIS_PASSWORD").map(|(password, _)| password).filter(|password| !password.is_empty()),
-    }
+fn redis_of(set: &ManifestSet, workload: &Workload<'_>) -> Endpoint {
+    let value = |name| variable(set, workload, name).map(|(value, _)| value).filter(|value| !value.is_empty());
+    value("REDIS_URL").and_then(|url| url.parse().ok()).unwrap_or_else(|| {
+        let port = value("REDIS_PORT").and_then(|port| port.trim().parse().ok()).unwrap_or(6379);
+        Endpoint { password: value("REDIS_PASSWORD").map(Into::into), ..Endpoint::new(value("REDIS_HOST").unwrap_or_default(), port) }
+    })
 }
 
 /// The ports of the pod to which a port of these Services leads.

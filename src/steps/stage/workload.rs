@@ -1,17 +1,16 @@
 //! The live Redis of a scenario: its pods, its container, whether it is ready, and what stands in its way.
 
 use crate::{
-    fault::key_of,
     manifest::{ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume},
     steps::{
         Failure, Step,
         stage::{
             Stage,
-            live::{is_ending, is_of},
+            live::{container_in, is_ending, pods_of, start_time},
         },
     },
     survival::run::peers,
-    target::{ContainerRef, Target, TargetError},
+    target::ContainerRef,
 };
 use serde_json::Value;
 use std::time::Duration;
@@ -31,8 +30,6 @@ pub(in crate::steps) struct Redis {
     pub(in crate::steps) of_compose: bool,
     /// In Docker its data is in the container itself.
     pub(in crate::steps) data_in_container: bool,
-    /// The pod template's labels.
-    labels: Vec<(String, String)>,
 }
 
 /// Whether the Redis of a set are one master with its replicas, or the nodes of one cluster.
@@ -80,7 +77,6 @@ impl Redis {
             template: workload.template.to_owned(),
             of_compose: object.is_of_compose(),
             data_in_container: object.has_data_in_container(),
-            labels: workload.labels().iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect(),
         })
     }
 
@@ -101,28 +97,6 @@ impl Redis {
     pub(in crate::steps) fn services(&self) -> impl Iterator<Item = &ObjectKey> {
         self.role.server.services.iter().map(|service| &service.key)
     }
-
-    /// Whether the live pod is one of its workload.
-    pub(in crate::steps) fn owns(&self, pod: &Value) -> bool {
-        if self.workload.kind == "Pod" {
-            return pod["metadata"]["name"] == self.workload.name.as_str();
-        }
-        let labelled = !self.labels.is_empty() && self.labels.iter().all(|(name, value)| pod["metadata"]["labels"][name] == value.as_str());
-        labelled && is_of(pod, &self.workload)
-    }
-
-    /// Every live pod of its workload, those that are ending included.
-    pub(in crate::steps) async fn pods(&self, target: &dyn Target) -> Result<Vec<Value>, TargetError> {
-        let mut pods = target.list("Pod", Some(&self.workload.namespace)).await?;
-        pods.retain(|pod| self.owns(pod));
-        Ok(pods)
-    }
-
-    /// Its container in a live pod.
-    pub(in crate::steps) fn container_in(&self, pod: &Value) -> ContainerRef {
-        let key = key_of(pod);
-        ContainerRef { namespace: key.namespace, pod: key.name, container: self.container.clone() }
-    }
 }
 
 impl Stage {
@@ -133,13 +107,8 @@ impl Stage {
 
     /// The object that Redis runs from.
     pub(in crate::steps) fn redis_object(&self) -> Step<Object> {
-        let redis = self.redis()?;
-        let set = self.set()?;
-        set.objects
-            .iter()
-            .find(|object| object.key() == redis.workload)
-            .cloned()
-            .ok_or_else(|| Failure::broken(format!("{} is not in its set", redis.workload)))
+        let workload = self.redis()?.workload;
+        self.set()?.get(&workload).cloned().ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))
     }
 
     /// The passwords that any container of this one's pod is given: an init container may write the configuration.
@@ -149,47 +118,29 @@ impl Stage {
         Ok(containers.flat_map(|container| set.passwords_of(&roles::ContainerId { pointer: container.pointer, ..id.clone() })).collect())
     }
 
-    /// Every live pod of Redis, those that are ending included.
+    /// The pods of Redis that are not terminating.
     pub(in crate::steps) async fn redis_pods(&mut self) -> Step<Vec<Value>> {
-        let redis = self.redis()?;
-        Ok(redis.pods(self.target().await?.as_ref()).await?)
+        let pods = pods_of(self.target().await?.as_ref(), &self.redis()?.workload).await?;
+        Ok(pods.into_iter().filter(|pod| !is_ending(pod)).collect())
     }
 
     /// The one pod of Redis that is not ending.
     pub(in crate::steps) async fn redis_pod(&mut self) -> Step<Value> {
-        let mut pods: Vec<Value> = self.redis_pods().await?.into_iter().filter(|pod| !is_ending(pod)).collect();
-        pods.sort_by_key(|pod| std::cmp::Reverse(holds(pod, "Ready")));
-        pods.into_iter().next().ok_or_else(|| Failure::skipped("there is no pod of Redis"))
+        self.redis_pods()
+            .await?
+            .into_iter()
+            .min_by_key(|pod| !holds(pod, "Ready"))
+            .ok_or_else(|| Failure::skipped("there is no pod of Redis"))
     }
 
     /// The container of that pod in which Redis runs.
     pub(in crate::steps) async fn redis_container(&mut self) -> Step<ContainerRef> {
-        let redis = self.redis()?;
-        Ok(redis.container_in(&self.redis_pod().await?))
+        Ok(container_in(&self.redis_pod().await?, &self.redis()?.container))
     }
 
     /// How long the manifests let Redis take from the start of its container until it is ready.
     pub(in crate::steps) fn start_limit(&self) -> Step<Duration> {
-        let (object, redis) = (self.redis_object()?, self.redis()?);
-        let seconds = |probe: &str, field: &str, default: u64| {
-            object.json.pointer(&format!("{}/{probe}/{field}", redis.container_pointer())).and_then(Value::as_u64).unwrap_or(default)
-        };
-        let probed = |probe: &str| object.json.pointer(&format!("{}/{probe}", redis.container_pointer())).is_some();
-        let mut total = 0;
-        if probed("startupProbe") {
-            total += seconds("startupProbe", "initialDelaySeconds", 0)
-                + seconds("startupProbe", "periodSeconds", 10) * seconds("startupProbe", "failureThreshold", 3);
-        }
-        if probed("readinessProbe") {
-            total += seconds("readinessProbe", "initialDelaySeconds", 0)
-                + seconds("readinessProbe", "periodSeconds", 10) * seconds("readinessProbe", "successThreshold", 1);
-        }
-        total += object.json.pointer("/spec/minReadySeconds").and_then(Value::as_u64).unwrap_or(0);
-        if object.kind() == "StatefulSet" && object.str_at("/spec/podManagementPolicy") != Some("Parallel") {
-            // Each pod waits for the one before it.
-            total *= redis.role.server.replicas.unwrap_or(1).max(1);
-        }
-        Ok(Duration::from_secs(total) + self.patience())
+        Ok(Workload::of(&self.redis_object()?).as_ref().map(start_time).unwrap_or_default() + self.patience())
     }
 
     /// The grace period of Redis' pod.

@@ -16,7 +16,7 @@ use crate::{
 };
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;
-use std::{fmt, rc::Rc};
+use std::rc::Rc;
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 
@@ -36,12 +36,6 @@ pub(super) struct Trial {
     /// Why the scenario's event cannot happen, if that is clear without deploying.
     pub(super) impossible: Option<String>,
     result: Option<Survival>,
-}
-
-impl fmt::Debug for Trial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Trial").field("result", &self.result).finish_non_exhaustive()
-    }
 }
 
 impl Trial {

@@ -151,7 +151,9 @@ impl World {
     pub(in crate::steps) async fn endpoint(&mut self, database: u64) -> Step<Endpoint> {
         let database = u32::try_from(database).map_err(|_| Failure::broken(format!("{database} is no database number")))?;
         let run = self.run().await?;
-        run.poll().await?;
+        if run.has_faults() {
+            run.poll().await?;
+        }
         Ok(run.deployment.endpoint(&run.master())?.database(database))
     }
 

@@ -43,7 +43,7 @@ fn permitted(reply: &Reply) -> Result<(), Failed> {
         "LOADING" | "BUSY" => Failed::NotYet,
         _ if has(&["max number of clients", "no answer within"]) => Failed::NotYet,
         "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Failed::Rejected,
-        _ if has(&["cannot connect"]) && !has(&["TLS", "certificate"]) => Failed::NotYet,
+        _ if crate::traffic::was_not_sent(text) && !has(&["TLS", "certificate"]) => Failed::NotYet,
         _ => Failed::Transport,
     };
     Err(failed(text.clone()))

@@ -16,6 +16,14 @@ pub(super) const UNRESOLVED: &str = "its name is not found";
 /// Said where a connection is neither taken nor refused in time.
 const UNANSWERED: &str = "no connection within";
 
+/// Begins the reason why a connection to Redis did not open.
+const NOT_SENT: &str = "cannot connect to";
+
+/// Whether a command or an HTTP request failed before it left. The agent's protocol carries reasons as text.
+pub(crate) fn was_not_sent(reason: &str) -> bool {
+    reason.contains(NOT_SENT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
+}
+
 /// Whether no server was met at all: a busy machine does that to a healthy one, too.
 pub(in crate::traffic) fn connect_failed(reason: &str) -> bool {
     [UNRESOLVED, UNANSWERED].iter().any(|said| reason.contains(said))
@@ -75,7 +83,7 @@ impl Connection {
     /// Connects to the address's own host and port.
     pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
         // Until TLS stands no command can have been carried out, whatever keeps it from standing.
-        let refused = |why: &dyn std::fmt::Display| Lost::NotSent(format!("cannot connect to {address:?}: {why}"));
+        let refused = |why: &dyn std::fmt::Display| Lost::NotSent(format!("{NOT_SENT} {address:?}: {why}"));
         let deadline = Instant::now() + limits.connect();
         let connected = async {
             let found = lookup_host((address.host.as_str(), address.port)).await;

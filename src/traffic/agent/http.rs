@@ -15,13 +15,15 @@ use tokio::{
 /// A longer answer is refused rather than kept in memory.
 const LONGEST: usize = 16 * 1024 * 1024;
 
+pub(super) const CONNECTED: &str = "connected";
+
 type Body = Full<hyper::body::Bytes>;
 
 /// Makes the call. An error becomes a `failed` record.
 pub(super) async fn call(call: HttpCall) -> What {
     let answer = async {
         let (address, request) = request(&call)?;
-        let stream = within(call.limits.connect(), "connected", async { Ok(TcpStream::connect(address).await?) }).await?;
+        let stream = within(call.limits.connect(), CONNECTED, async { Ok(TcpStream::connect(address).await?) }).await?;
         within(call.limits.answer(), "answered", exchange(stream, request)).await
     };
     answer.await.unwrap_or_else(|error| What::Failed { reason: format!("{} {}: {error:#}", call.method, call.url) })

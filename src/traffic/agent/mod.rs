@@ -19,6 +19,7 @@ pub(crate) mod wire;
 mod writer;
 
 pub(super) use connection::connect_failed;
+pub(crate) use connection::was_not_sent;
 use connection::{Connection, Lost};
 pub use observe::NOBODYS;
 use output::{OutputClosed, Sink};

@@ -60,10 +60,7 @@ async fn clients_have_asked(world: &mut World) -> Step {
 /// Lists the keys in database 0. Each must have this prefix.
 #[then(expr = "every key in Redis begins with {string}")]
 async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
-    let endpoint = world.endpoint(0).await?;
-    let keys = world.command(&endpoint, &["KEYS", "*"]).await?;
-    let keys: Vec<&str> = keys.as_array().into_iter().flatten().filter_map(serde_json::Value::as_str).collect();
-    let wanted = kept(world)?.things.len();
+    let (keys, wanted) = (world.keys(0, "*").await?, kept(world)?.things.len());
     if keys.len() < wanted {
         return Err(Failure::violated(format!("clients have cached {wanted} things, and Redis has {} keys", keys.len())));
     }
@@ -83,14 +80,13 @@ async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Ste
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
         return Err(Failure::broken("the table has a row for each kind, with the columns what and seconds"));
     }
-    let endpoint = world.endpoint(0).await?;
     for row in rows {
         let known = KINDS.iter().find(|(words, ..)| *words == row[0]);
         let (_, kind, setting) = known.ok_or_else(|| Failure::broken(format!("clients know no {}", row[0])))?;
         let wanted = Duration::from_secs(row[1].parse().map_err(|_| Failure::broken(format!("{:?} is no number of seconds", row[1])))?);
         let keys: Vec<String> = kept(world)?.things.iter().filter(|one| one.kind == *kind).map(|one| one.thing.key.clone()).collect();
         for key in keys {
-            let left = world.command(&endpoint, &["PTTL", &key]).await?.as_i64().unwrap_or(-2);
+            let left = world.in_database(0, &["PTTL", &key]).await?.as_i64().unwrap_or(-2);
             let passed = kept(world)?.began.elapsed();
             let is_as_wanted =
                 u64::try_from(left).is_ok_and(|left| (wanted.saturating_sub(passed)..=wanted).contains(&Duration::from_millis(left)));

@@ -8,14 +8,8 @@ mod statistics;
 
 use crate::{
     fault::key_of,
-    manifest::{ObjectKey, Place, Workload, json::holds, roles::ContainerId},
-    steps::{
-        Failure, Step, World,
-        stage::{
-            Stage,
-            live::{is_ending, is_of},
-        },
-    },
+    manifest::{ObjectKey, Place, Workload, roles::ContainerId},
+    steps::{Failure, Step, World, stage::Stage},
     traffic::{Client, HttpRequest, Limits},
     wait::{Look, Until},
 };
@@ -163,8 +157,7 @@ impl Stage {
 impl World {
     /// Every pod that uses the cache, ready.
     async fn services(&mut self) -> Step<Vec<Service>> {
-        let (containers, set, target) = (self.stage.containers_of_services()?, self.stage.set()?, self.stage.target().await?);
-        let client = self.client().await?;
+        let (containers, set, client) = (self.stage.containers_of_services()?, self.stage.set()?, self.client().await?);
         let mut all = Vec::new();
         for id in containers {
             let workload = set.get(&id.workload).and_then(Workload::of);
@@ -175,18 +168,8 @@ impl World {
                 .find_map(|container| container.ports().first().copied());
             let port =
                 port.ok_or_else(|| Failure::skipped(format!("{} has no port through which a scenario could drive it", id.workload)))?;
-            let wanted = usize::try_from(workload.replicas().unwrap_or(1)).unwrap_or(usize::MAX);
-            let ready = Until::within(self.stage.patience()).on(target.changes()).met::<_, Failure, _>(
-                format!("{wanted} ready pods of {}", id.workload),
-                || async {
-                    let mut pods = target.list("Pod", Some(&id.workload.namespace)).await?;
-                    pods.retain(|pod| is_of(pod, &id.workload) && !is_ending(pod));
-                    pods.iter().try_for_each(has_not_ended).map_err(|failure| failure.pointing_to(Some(id.place.clone())))?;
-                    pods.retain(|pod| holds(pod, "Ready"));
-                    Ok(if pods.len() >= wanted { Look::Ready(pods) } else { Look::NotYet(format!("{} are ready", pods.len())) })
-                },
-            );
-            let pods = self.stage.while_these_start(vec![(id.workload.clone(), String::new())], ready).await?;
+            let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| failure.pointing_to(Some(id.place.clone())));
+            let pods = self.stage.ready_pods(&id.workload, runs).await?;
             all.extend(pods.iter().map(|pod| Service {
                 pod: key_of(pod),
                 url: format!("http://{}:{port}", pod["status"]["podIP"].as_str().unwrap_or_default()),

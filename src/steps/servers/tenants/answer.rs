@@ -1,7 +1,6 @@
 //! Reads what tools answer and what servers store. The documents prescribe no format for either.
 
-use super::tools::words;
-use crate::traffic::Called;
+use crate::{manifest::words, traffic::Called};
 use serde_json::Value;
 
 /// How to recognise a call that works for a tenant.

@@ -1,8 +1,9 @@
 //! The backend of a tenant: a real PostgreSQL or an object store in a pod of the scenario, and the values that lead to it.
 
-use super::{Server, tools::words};
+use super::Server;
 use crate::{
     config::mcp::ServerKind,
+    manifest::words,
     steps::{Step, World, access::admission::admit_to, manifests::pods::lone_pod, stage::Stage},
 };
 use cucumber::given;

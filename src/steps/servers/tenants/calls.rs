@@ -28,7 +28,7 @@ impl World {
                 answer => Look::Ready(interpret(answer)),
             })
         });
-        let answer = self.stage.while_these_start(vec![(server.workload.clone(), String::new())], answer).await?;
+        let answer = self.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await?;
         let call = serde_json::json!({ "server": server.name, "tool": tool, "tenant": values.tenant, "answer": answer.to_string() });
         self.stage.evidence().timeline("tool", call);
         Ok(answer)

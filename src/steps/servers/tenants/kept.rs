@@ -47,11 +47,6 @@ impl Sample {
 }
 
 impl World {
-    async fn in_database(&mut self, database: u64, words: &[&str]) -> Step<Value> {
-        let endpoint = self.endpoint(database).await?;
-        self.command(&endpoint, words).await
-    }
-
     async fn stored_text(&mut self, database: u64, key: &str) -> Step<Option<String>> {
         match as_text(&self.in_database(database, &["TYPE", key]).await?).as_str() {
             "none" => Ok(None),
@@ -63,11 +58,6 @@ impl World {
     /// What Redis holds under the tenant's key.
     pub(super) async fn stored_tenant(&mut self, server: &Server, tenant: &str) -> Step<Option<String>> {
         self.stored_text(server.database, &server.key(tenant)).await
-    }
-
-    /// How many tenants of the server Redis holds.
-    pub(super) async fn stored_count(&mut self, server: &Server) -> Step<usize> {
-        Ok(self.in_database(server.database, &["KEYS", &server.key("*")]).await?.as_array().map_or(0, Vec::len))
     }
 
     /// The key must exist and must not expire.
@@ -98,13 +88,6 @@ impl World {
         let json = self.stored_tenant(server, &id).await?.ok_or_else(elsewhere)?;
         self.in_database(server.database, &["DEL", &server.key(&id)]).await?;
         Ok(Sample { tenant: self.registered_tenant(server, &id)?, id, json })
-    }
-
-    /// Runs a command for each number below `count`, which replaces `{}`.
-    async fn for_each_number(&mut self, server: &Server, words: &[&str], count: u64) -> Step {
-        let endpoint = self.endpoint(server.database).await?;
-        let done = self.client().await?.load(&endpoint, Load::command(words, 0..count)).await?.acknowledged;
-        if done == count { Ok(()) } else { Err(Failure::broken(format!("Redis acknowledged {done} of {count} {} commands", words[0]))) }
     }
 
     async fn write_stranger(&mut self, server: &Server, sample: &Sample) -> Step {
@@ -190,7 +173,7 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
     for server in world.servers(&name).await? {
         let sample = world.sample(&server, None).await?;
         world.write_stranger(&server, &sample).await?;
-        world.for_each_number(&server, &["SET", "cache:{}", "1"], OTHER_KEYS).await?;
+        world.load(server.database, Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS), OTHER_KEYS).await?;
     }
     for server in world.servers(&name).await? {
         // Two backends show whether each tenant gets its own pool back.
@@ -209,7 +192,7 @@ async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> S
         let mut sample = world.sample(&server, None).await?;
         // An empty object must not be taken for the number's place.
         sample.json = sample.json.replace("{}", "{ }");
-        world.for_each_number(&server, &["SET", &server.key("t{}"), &sample.json_for("t{}")], count).await?;
+        world.load(server.database, Load::command(&["SET", &server.key("t{}"), &sample.json_for("t{}")], 0..count), count).await?;
         for tenant in (0..count).map(|number| format!("t{number}")) {
             world.data.tenants.tenants.insert(server.tenant_key(&tenant), sample.tenant_for(&tenant)?);
             world.data.tenants.numbered.push(server.tenant_key(&tenant));

@@ -15,7 +15,6 @@ use serde_json::Value;
 use server::Server;
 pub(in crate::steps) use server::nobody_on;
 use std::collections::BTreeMap;
-pub(super) use tools::words;
 
 /// A server's name and a tenant's id.
 type TenantKey = (String, String);

@@ -167,14 +167,15 @@ async fn somebody_wants_to_register_these(world: &mut World, step: &gherkin::Ste
             let [name, times] = &row[..] else { return Err(Failure::broken("a row has a name and how often it is repeated")) };
             let times = times.parse().map_err(|_| Failure::broken(format!("{times:?} is not a number")))?;
             let values = world.tenant_values(&server, &name.repeat(times), None).await?;
-            let before = world.stored_count(&server).await?;
+            let before = world.keys(server.database, &server.key("*")).await?.len();
             let answer = world.attempt(&server, &values).await?;
             let problem = match answer {
                 Called::Done(_) => match world.call_for(&server, &values.tenant).await? {
                     Called::Done(_) => None,
                     call => Some(format!("registers {name:?}, but a call for it fails: {call}")),
                 },
-                _ => (world.stored_count(&server).await? > before).then(|| format!("refuses {name:?}, but stores a key for it")),
+                _ => (world.keys(server.database, &server.key("*")).await?.len() > before)
+                    .then(|| format!("refuses {name:?}, but stores a key for it")),
             };
             if let Some(problem) = problem {
                 return Err(Failure::violated(format!("{server} {problem}")));

@@ -4,15 +4,18 @@ use super::{
     Server,
     answer::{as_text, scalars},
     server::needs_config,
-    told::{containers, set_variable},
-    tools::{Purpose, words},
+    told::containers,
+    tools::Purpose,
 };
 use crate::{
-    fault,
-    fault::{Deletion, key_of},
-    steps::{Failure, Step, World},
-    target::Kill,
-    wait::{Look, Until},
+    fault::{self, Deletion, key_of},
+    manifest::words,
+    steps::{
+        Failure, Step, World,
+        stage::{live::pods_of, variants::edit::put},
+    },
+    target::{Kill, Target},
+    wait::Look,
 };
 use cucumber::when;
 use serde_json::{Map, Value, json};
@@ -33,7 +36,7 @@ impl World {
                 let template = &mut workload.json["spec"]["template"];
                 template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
                 for container in containers(&mut template["spec"]).filter(|container| container["name"] == server.container) {
-                    variables.iter().for_each(|(name, value)| set_variable(container, name, &as_text(value)));
+                    variables.iter().for_each(|(name, value)| put(&mut container["env"], json!({ "name": name, "value": as_text(value) })));
                 }
                 target.apply(&[workload]).await?;
             }
@@ -133,13 +136,11 @@ async fn redis_is_away(world: &mut World) -> Step {
     }
     world.a_fault_begins("Redis is scaled to nothing");
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
-    Until::within(world.stage.grace()? + world.stage.patience())
-        .on(target.changes())
-        .met::<_, Failure, _>("no pod of Redis", || async {
-            let pods = redis.pods(target.as_ref()).await?;
-            Ok(if pods.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{} pods", pods.len())) })
-        })
-        .await
+    let is_gone = async |target: &dyn Target| {
+        let pods = pods_of(target, &redis.workload).await?;
+        Ok(if pods.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{} pods", pods.len())) })
+    };
+    world.stage.watch(world.stage.grace()? + world.stage.patience(), "no pod of Redis".into(), is_gone).await
 }
 
 /// Scales Redis back to one replica and waits until it is ready.

@@ -10,15 +10,12 @@ use crate::{
         FILE,
         mcp::{ServerConfig, ServerKind},
     },
-    manifest::{
-        ManifestSet, Object, ObjectKey, Workload,
-        json::{condition, holds},
-    },
+    manifest::{ManifestSet, Object, ObjectKey, Workload, json::holds},
     steps::{
         Failure, Step, World,
         stage::{
             Stage,
-            live::{container_in, describe, is_ending, is_of, probe_time},
+            live::{container_in, is_ending},
             servers::{SERVERS, Server as Configured, services},
         },
     },
@@ -27,7 +24,7 @@ use crate::{
     wait::{Look, Until},
 };
 use serde_json::{Value, json};
-use std::{cell::Cell, fmt, time::Duration};
+use std::{fmt, time::Duration};
 
 /// In a step, this name stands for each of the documents' servers that can run.
 const EACH: &str = "MCP";
@@ -48,8 +45,6 @@ pub(super) struct Server {
     pub(super) tools: Vec<Tool>,
     /// The registration that it has accepted in this scenario.
     pub(super) accepted: Option<Invocation>,
-    /// The time that its probes allow for a start.
-    pub(super) probe_delay: Duration,
 }
 
 impl fmt::Display for Server {
@@ -115,7 +110,7 @@ impl Stage {
         let has_port = |server: &Configured| port.is_some_and(|port| server.ports.contains(&port));
         // A PostgreSQL or MinIO of the tree has such a name too, but no use for Redis.
         let has_name = |server: &Configured| {
-            server.workload.name().contains(name) && (server.database.is_some() || server.redis.host.is_some() || has_port(server))
+            server.workload.name().contains(name) && (server.database.is_some() || !server.redis.host.is_empty() || has_port(server))
         };
         let found =
             all.iter().filter(|server| has_name(server) || has_port(server)).max_by_key(|server| (has_name(server), has_port(server)));
@@ -150,7 +145,6 @@ impl Stage {
             config,
             tools: Vec::new(),
             accepted: None,
-            probe_delay: probe_time(&workload),
             workload: key,
         })
     }
@@ -215,23 +209,12 @@ impl Stage {
 
     /// Waits until the server has one pod, which is ready and is not the one with the uid `replaced`.
     pub(super) async fn ready_pod(&mut self, server: &Server, replaced: Option<&Value>) -> Step<Value> {
-        let (target, namespace) = (self.target().await?, Some(server.workload.namespace.as_str()));
         // Docker sends requests to an unhealthy container too.
         let is_compose = self.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
         let is_ready = |pod: &Value| holds(pod, "Ready") || is_compose && pod["status"]["phase"] == "Running";
-        let unschedulable = Cell::new(false);
-        let wait = Until::within(self.patience() + server.probe_delay).on(target.changes());
-        let ready = wait.met::<_, Failure, _>(format!("{server} to be ready"), || async {
-            let mut pods = target.list("Pod", namespace).await?;
-            pods.retain(|pod| is_of(pod, &server.workload));
-            unschedulable.set(pods.iter().filter_map(|pod| condition(pod, "PodScheduled")).any(|scheduled| scheduled["status"] == "False"));
-            Ok(match &pods[..] {
-                [pod] if is_ready(pod) && !is_ending(pod) && replaced != Some(&pod["metadata"]["uid"]) => Look::Ready(pod.clone()),
-                _ => Look::NotYet(describe(&pods, &target.list("Event", namespace).await?, &server.workload)),
-            })
-        });
-        let ready = self.while_these_start(vec![(server.workload.clone(), String::new())], ready).await;
-        ready.map_err(|failure| failure.unless(unschedulable.get().then(|| format!("no node here can run {server}"))))
+        let is_new = |pod: &Value| !is_ending(pod) && replaced != Some(&pod["metadata"]["uid"]);
+        let is_done = |pods: &[Value], _| Ok(matches!(pods, [pod] if is_ready(pod) && is_new(pod)));
+        Ok(self.await_pods(&server.workload, is_done).await?.remove(0))
     }
 
     pub(super) async fn server_container(&mut self, server: &Server) -> Step<ContainerRef> {
@@ -299,6 +282,6 @@ impl World {
                 Listed::Unreached(reason) => Look::NotYet(reason),
             })
         });
-        self.stage.while_these_start(vec![(server.workload.clone(), String::new())], answer).await
+        self.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await
     }
 }

@@ -7,18 +7,13 @@ use crate::{
         stage::{
             Stage,
             servers::{SERVERS, variable},
+            variants::edit::put,
         },
     },
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// Sets a variable of a container. It wins over `envFrom`.
-pub(super) fn set_variable(container: &mut Value, name: &str, value: &str) {
-    let others = list(container, "/env").iter().filter(|variable| variable["name"] != name).cloned();
-    container["env"] = std::iter::once(json!({ "name": name, "value": value })).chain(others).collect();
-}
 
 pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     spec["containers"].as_array_mut().into_iter().flatten()
@@ -119,5 +114,6 @@ async fn servers_are_told_by_kubernetes(world: &mut World) -> Step {
 #[given(expr = "Redis runs from the manifests, and servers are told to use database {int}")]
 async fn servers_are_told_a_database(world: &mut World, number: u64) -> Step {
     world.stage.take_set(".").await?;
-    world.run_with(&[], |spec| containers(spec).for_each(|container| set_variable(container, "REDIS_DB", &number.to_string()))).await
+    let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
+    world.run_with(&[], |spec| containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))).await
 }

@@ -3,6 +3,7 @@
 use super::behind::port;
 use crate::{
     config::mcp::{ServerKind, ToolConfig},
+    manifest::words,
     traffic::Tool,
 };
 use serde_json::{Map, Value, json};
@@ -53,18 +54,6 @@ impl Invocation {
             [("\"{endpoint}\"", "\"{url}\""), ("\"{url}\"", "\"{endpoint}\"")].into_iter().find(|(from, _)| text.contains(from))?;
         Some(Self { tool: self.tool.clone(), arguments: serde_json::from_str(&text.replace(from, to)).ok()? })
     }
-}
-
-/// The words of a name in any case convention, in lower case.
-pub(in crate::steps) fn words(name: &str) -> Vec<String> {
-    let mut spaced = String::new();
-    for letter in name.chars() {
-        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
-            spaced.push(' ');
-        }
-        spaced.push(if letter.is_alphanumeric() { letter } else { ' ' });
-    }
-    spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
 fn has_word(name: &str, wanted: &[&str]) -> bool {
