@@ -34,7 +34,7 @@ async fn clients_have_written_streams(world: &mut World) -> Step {
 /// Same as `clients have written keys`, and stream entries too.
 #[given("clients have written to it")]
 async fn clients_have_written_to_it(world: &mut World) -> Step {
-    if world.trial.impossible.is_some() { Ok(()) } else { world.write(Data::MIXED).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { world.write(Data::MIXED).await }
 }
 
 /// Same as `clients keep writing keys`, with names that begin with `aikernel_`.

@@ -78,7 +78,7 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     world.stage.redis()?;
     let mut findings: Vec<Finding> = rules::check(&Index::of(&set), &roles);
-    let has_fault = world.trial.run.as_ref().is_some_and(|run| run.observation.borrow().event.is_some());
+    let has_fault = world.engine.run.as_ref().is_some_and(|run| run.observation.borrow().event.is_some());
     if has_fault {
         findings.splice(..0, world.observed_findings().await?);
     }

@@ -81,10 +81,10 @@ impl World {
     /// What comes of one command, which is sent again as long as it meets no server: a busy cluster may not find a name for a moment.
     pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Reply> {
         let client = self.client().await?;
-        Until::within(self.stage.patience())
+        Until::within(self.stage.default_timeout())
             .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
                 let reply = client.command(endpoint, words).await?;
-                Ok(if reply.met_nobody() { Look::NotYet(reply.to_string()) } else { Look::Ready(reply) })
+                Ok(if reply.connect_failed() { Look::NotYet(reply.to_string()) } else { Look::Ready(reply) })
             })
             .await
     }
@@ -177,7 +177,7 @@ impl World {
         let outages = Outage::each(&ledger.writes, &self.faults_unix_ns(), Some(&comparison));
         let worst = [Outage::longest(&outages), outages.iter().max_by_key(|outage| outage.recovery_point())];
         worst.into_iter().flatten().for_each(|outage| self.stage.note(outage.to_string()));
-        self.trial.compared = Some(comparison.clone());
+        self.engine.compared = Some(comparison.clone());
         Ok((ledger, comparison))
     }
 
@@ -210,7 +210,7 @@ fn nothing_written() -> Failure {
 /// Makes 300 writes to each master and records them. Streams get a consumer group and pending entries.
 #[given(expr = "clients have written {data}")]
 async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
-    if world.trial.impossible.is_some() { Ok(()) } else { world.write(data.0).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { world.write(data.0).await }
 }
 
 /// Makes 200 writes per second until a step reads them back. The clients connect by the Service, the Sentinels or the cluster.
@@ -307,7 +307,7 @@ async fn keys_are_written(world: &mut World, count: u64) -> Step {
 /// Waits this long and 5 seconds more, so that a snapshot that is due at the end is complete.
 #[when(expr = "the {int} seconds of the default save rule have passed")]
 async fn the_seconds_have_passed(_world: &mut World, seconds: u64) -> Step {
-    // The promise is about this very time: a snapshot that comes at its end must be seen, and Redis looks ten times a second.
+    // The guarantee is about this time. Redis checks its save rules ten times a second.
     crate::wait::pause(Duration::from_secs(seconds + 5)).await;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! How a step ends when it does not hold: typed, since a promise broken, a capability missing and a blind eye are three things.
+//! Why a step did not pass: violated, unsupported, skipped or inconclusive.
 
 use crate::{
     manifest::{ManifestError, Place},
@@ -51,7 +51,7 @@ pub async fn within_scenario<F: Future>(scenario: F) -> F::Output {
 }
 
 impl Failure {
-    /// The system under test broke the promise: what was expected and what was seen.
+    /// The manifests violate the guarantee. The text says what was seen.
     pub fn violated(seen: impl Into<String>) -> Self {
         Self::of(Why::Violated(seen.into()))
     }
@@ -137,8 +137,7 @@ impl Failure {
         self.undecided_if(stall).due_to(circumstance)
     }
 
-    /// The manifests do not contain what the promise is about: `no container runs Sentinel`. A field that is missing in a workload that is
-    /// there breaks a promise; a whole workload that is missing breaks none.
+    /// The manifests lack the whole workload that the guarantee is about: `no container runs Sentinel`. A missing field is a violation.
     pub fn absent(what: impl Into<String>) -> Self {
         let cause = Cause { text: what.into(), absent: true, ..Cause::default() };
         Self::skipped(format!("not here: {}", cause.text)).caused_by(cause)
@@ -156,7 +155,7 @@ impl Failure {
         self.cause.as_deref()
     }
 
-    /// Whether the system under test broke the promise.
+    /// Whether the manifests violate the guarantee.
     #[must_use]
     pub fn is_violation(&self) -> bool {
         matches!(self.why, Why::Violated(_))
@@ -167,18 +166,18 @@ impl Failure {
         matches!(&self.why, Why::Unsupported(Unsupported { capability: Capability::Program(lacked), .. }) if lacked == image)
     }
 
-    /// We could not tell.
+    /// The step is inconclusive.
     pub fn broken(why: impl Into<String>) -> Self {
         Self::of(Why::Broken(why.into()))
     }
 
-    /// The same, where nothing makes it doubtful; a promise is not broken by what rests on a guess.
+    /// Skips a violation that rests on a guess.
     #[must_use]
     pub fn unless(self, doubt: Option<String>) -> Self {
         self.in_doubt(doubt, Why::Skipped)
     }
 
-    /// The same, unless something else may have kept the promise from being held: then we could not tell.
+    /// Makes a violation inconclusive if something else may have caused it.
     #[must_use]
     pub fn undecided_if(self, other: Option<String>) -> Self {
         self.in_doubt(other, Why::Broken)
@@ -261,7 +260,7 @@ impl From<Unsupported> for Failure {
     }
 }
 
-/// A condition of the promise that did not come true in its time; one that nobody saw is not known to be false.
+/// A timeout is a violation, unless no poll finished.
 impl From<TimedOut> for Failure {
     fn from(timed_out: TimedOut) -> Self {
         if timed_out.blind { Self::broken(timed_out.to_string()) } else { Self::violated(timed_out.to_string()) }
@@ -276,7 +275,7 @@ impl From<&ManifestError> for Failure {
             text = format!("{text}: {next}");
             cause = next.source();
         }
-        // The set's own mistakes break its promises; a path that cannot be read tells nothing of them.
+        // A mistake in the manifests is a violation. A path that cannot be read is not.
         let failure = if error.is_a_finding() { Self::violated(text) } else { Self::broken(text) };
         failure.standing_at([error.place()])
     }

@@ -1,4 +1,4 @@
-//! Phrases about what the manifests say of Redis: its fields, and what its data lies on.
+//! Steps about what the manifests say of Redis: its fields, and what its data lies on.
 
 pub(super) mod claims;
 mod cluster;

@@ -1,4 +1,4 @@
-//! The phrases that features may use, by what they speak of; a step knows no target, only verbs and capabilities.
+//! The steps that features may use, by topic. A step knows no target, only its verbs and capabilities.
 
 mod access;
 mod aliases;

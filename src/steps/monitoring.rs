@@ -1,4 +1,4 @@
-//! Phrases about what Prometheus sees: exporters, alerts and dashboards.
+//! Steps about what Prometheus sees: exporters, alerts and dashboards.
 
 use crate::{
     manifest::{Place, roles},
@@ -8,7 +8,7 @@ use crate::{
     },
     steps::{
         Failure, Step, World,
-        stage::{Stage, obstacles::nothing_stands_for},
+        stage::{Stage, obstacles::missing_image},
     },
     target::Capability,
     traffic::HttpRequest,
@@ -129,7 +129,7 @@ impl World {
         let (set, exporters) = (self.stage.set()?, self.stage.exporters()?);
         for exporter in &exporters {
             if let Some(without) = self.stage.applied()?.left_out(&exporter.id.workload, &exporter.id.name) {
-                return Err(nothing_stands_for(without, "redis_exporter"));
+                return Err(missing_image(without, "redis_exporter"));
             }
         }
         let pods = self.stage.redis_pods().await?;
@@ -144,7 +144,7 @@ impl World {
             for exporter in &exporters {
                 let request = HttpRequest { url: format!("http://{address}:{}/metrics", exporter.port), ..HttpRequest::default() };
                 // Without a probe of its own it may begin to listen after its pod is ready.
-                let text = Until::within(self.stage.patience())
+                let text = Until::within(self.stage.default_timeout())
                     .met::<_, Failure, _>(format!("the exporter of {name} to answer"), || async {
                         Ok(match client.http(&request).await? {
                             Ok(answer) if answer.status == 200 => Look::Ready(String::from_utf8_lossy(&answer.body).into_owned()),
@@ -322,6 +322,6 @@ async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) ->
     let course = Course::into_trouble(&world.stage.targets()?, trouble);
     let due = Course::CHANGE + minutes(after);
     world.stage.alerts(&course, Expected::Silence(due - Course::STEP)).await?;
-    // A minute is what Prometheus takes from one look to the next unless it is told otherwise.
+    // Prometheus evaluates rules once a minute by default.
     world.stage.alerts(&course, Expected::Alarm(due + minutes(1))).await
 }

@@ -1,4 +1,4 @@
-//! Phrases about Redis itself: that it runs, what it answers, under which user.
+//! Steps about Redis itself: that it runs, what it answers, under which user.
 
 pub(super) mod memory;
 pub(super) mod sentinels;
@@ -41,7 +41,7 @@ impl World {
         let reply = self.reply(&endpoint, &["CONFIG", "GET", name]).await;
         let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("the value of {name} is unknown"))))?.answer {
             Answer::Value(value) => value.to_json(),
-            // A Redis that tells nobody its settings may be set well or ill.
+            // The setting may be right or wrong.
             Answer::Refused(reason) => {
                 return Err(Failure::broken(format!("the value of {name} is unknown, since CONFIG GET is refused: {reason}")));
             }
@@ -182,7 +182,7 @@ async fn the_data_directory_is_empty(world: &mut World) -> Step {
     if names.is_empty() {
         return Ok(());
     }
-    // What is found there tells which setting wrote it.
+    // The names show which setting wrote them.
     let settings: &[&str] = if names.iter().any(|name| name.starts_with("appendonly")) { &["appendonly"] } else { &["save"] };
     Err(Failure::violated(format!("{directory} holds {}", names.join(", "))).pointing_to(world.stage.place_of_setting(settings)))
 }
@@ -195,13 +195,13 @@ fn is_shown(data: &Data, path: &str) -> bool {
 /// Checks the settings and the log of the previous container: Redis must have shut down without writing a snapshot.
 #[then("the log of the ended Redis tells that it saved nothing")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
-    // The container's own directory is gone with the container; what Redis says of its last act is not, unless it was told to be quiet.
+    // The directory is gone with the container, so only the log can show a snapshot.
     world.redis_becomes_ready(None).await?;
     let save = world.setting("save").await?;
     if !save.is_empty() {
         return Err(Failure::violated(format!("save is {save:?}: at its end such a Redis saves what has changed")));
     }
-    // Without a rule for snapshots Redis saves at its end only where it is told to; before version 7 it cannot be told.
+    // From version 7 on, this setting forces a snapshot at shutdown.
     let at_the_end = world.setting_if_known("shutdown-on-sigterm").await?.unwrap_or_default();
     if at_the_end.split_whitespace().any(|word| word == "save") {
         let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"));
@@ -214,7 +214,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     let (level, file) = (world.setting("loglevel").await?, world.setting("logfile").await?);
     if !matches!(level.as_str(), "notice" | "verbose" | "debug") || !file.is_empty() {
         let by = if file.is_empty() { format!("loglevel {level}") } else { format!("logfile {file}") };
-        world.stage.note(format!("its log tells nothing of its end ({by}): that it saves nothing then is read from its settings"));
+        world.stage.note(format!("the log has no shutdown message ({by}), so only the settings show that it saves nothing"));
         return Ok(());
     }
     let container = world.stage.redis_container().await?;
@@ -223,13 +223,13 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     };
     let log = world.stage.watch(Duration::from_secs(30), "the log of the ended Redis".into(), poll).await?;
     let log = String::from_utf8_lossy(&log);
-    let line = last_act(&log).map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["save"])))?;
+    let line = shutdown_line(&log).map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["save"])))?;
     world.stage.note(format!("its log ends with: {line}"));
     Ok(())
 }
 
-/// What a Redis says of being asked to end, if it saves nothing then; a log that does not speak of it proves nothing.
-fn last_act(log: &str) -> Step<&str> {
+/// The shutdown message of a Redis that saved nothing. A log without one proves nothing.
+fn shutdown_line(log: &str) -> Step<&str> {
     let asked = log.lines().rfind(|line| line.contains("SIGTERM") || line.contains("User requested shutdown"));
     let Some(asked) = asked else {
         let last = log.lines().last().unwrap_or("it is empty");
@@ -268,7 +268,7 @@ async fn it_cannot_gain_privileges(world: &mut World) -> Step {
 /// The status of the process of Redis in its container: the first one, or one that a script has started.
 async fn process_status(world: &mut World) -> Step<String> {
     let container = world.stage.redis_container().await?;
-    // A process may end between the listing and the look.
+    // A process may exit before its status is read.
     let all = world.stage.ask(&container, &["sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null || true"]).await?;
     only_redis(&all).map_err(|why| Failure::broken(format!("{why} in {container}")))
 }
@@ -293,7 +293,7 @@ async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
     ping(world, &endpoint).await
 }
 
-/// Connects from another pod to the address that an earlier phrase read from a Secret.
+/// Connects from another pod to the address that an earlier step read from a Secret.
 #[then("PING from a client pod to that address is answered with PONG")]
 async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
     let address = world.data.address.clone().ok_or_else(|| Failure::broken("no earlier step named an address"))?;
@@ -364,7 +364,7 @@ mod tests {
     #[case::killed("1:M * Ready to accept connections\n", None)]
     #[case::silent("", None)]
     fn a_log_that_does_not_speak_of_the_end_proves_nothing(#[case] log: &str, #[case] saved_nothing: Option<bool>) {
-        let found = match last_act(log).map_err(|failure| failure.at(String::new())) {
+        let found = match shutdown_line(log).map_err(|failure| failure.at(String::new())) {
             Ok(_) => Some(true),
             Err(Outcome::Failed { .. }) => Some(false),
             Err(_) => None,

@@ -1,4 +1,4 @@
-//! Phrases that carry out a runbook's own words.
+//! Steps that carry out a runbook's own words.
 
 mod procedure;
 
@@ -8,7 +8,7 @@ use crate::{
     runbook::{Block, Document, MarkdownError, Runbook},
     steps::{
         Failure, Step, World,
-        stage::{Stage, obstacles::nothing_stands_for},
+        stage::{Stage, obstacles::missing_image},
         survival::unless_stalled,
     },
     survival::run::Run,
@@ -53,7 +53,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     let keys = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
     let certificates = keys.path().join("redis-tls").display().to_string();
     let environment = [("BACKUP", backup.as_str()), ("CERTIFICATES", &certificates)];
-    world.carry_out(&format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
+    world.run_block(&format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
 }
 
 /// Runs these commands of the `README.md` in a copy of the manifests, because they change files.
@@ -63,18 +63,18 @@ async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> 
     the_runbook_is_carried_out(world, id).await
 }
 
-/// Runs the shell commands below the phrase. In them, `kubectl` works on the cluster of this scenario.
+/// Runs the shell commands below the step. In them, `kubectl` works on the cluster of this scenario.
 #[when("the document's commands are carried out")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let (block, line) = (world.quoted_block(step)?, step.position.line);
-    let password = match &world.trial.run {
+    let password = match &world.engine.run {
         Some(run) => run.deployment.endpoint(&run.master())?.password.map(|password| password.expose().to_owned()),
         None => world.stage.redis()?.role.password.and_then(|password| password.value),
     };
     let password = password.as_deref().unwrap_or_default();
     world.stage.evidence().secret(password);
     let folder = world.stage.evidence().folder().to_owned();
-    world.carry_out(&format!("the document's command of line {line}"), &block, &folder, &[("REDIS_PASSWORD", password)]).await
+    world.run_block(&format!("the document's command of line {line}"), &block, &folder, &[("REDIS_PASSWORD", password)]).await
 }
 
 impl Stage {
@@ -106,12 +106,12 @@ impl World {
         if run.has_faults() || run.view().replicas().next().is_none() {
             return Ok(());
         }
-        self.await_info(self.stage.patience(), "the snapshot for the replicas", "rdb_bgsave_in_progress", |saves| saves == 0).await
+        self.await_info(self.stage.default_timeout(), "the snapshot for the replicas", "rdb_bgsave_in_progress", |saves| saves == 0).await
     }
 
     /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
-    pub(super) async fn carry_out(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
-        if self.trial.run.is_some() {
+    pub(super) async fn run_block(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
+        if self.engine.run.is_some() {
             self.first_sync_is_over().await?;
             let begin = async |run: &Run| {
                 run.begin_fault(&[run.master()], "");
@@ -123,7 +123,7 @@ impl World {
             self.a_fault_begins(what);
         }
         let target = self.stage.target_of_runbooks().await?;
-        let block = &with_names_of_here(block, target.as_ref());
+        let block = &with_target_hosts(block, target.as_ref());
         let runbook = Runbook::new(std::env::temp_dir()).map_err(|error| Failure::broken(error.to_string()))?;
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let output =
@@ -145,11 +145,11 @@ impl World {
         if let (Some(call), Ok(redis), Ok(applied)) = (output.calls.last(), self.stage.redis(), self.stage.applied())
             && let Some(without) = left_out_of(&call.argv, applied, &redis.workload)
         {
-            return Err(nothing_stands_for(without, &without.container));
+            return Err(missing_image(without, &without.container));
         }
         let line = output.failed_line.map_or_else(|| block.place.to_string(), |line| format!("{}:{line}", block.place.file.display()));
         let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim()));
-        let Some(run) = self.trial.run.clone() else { return Err(failed) };
+        let Some(run) = self.engine.run.clone() else { return Err(failed) };
         run.poll().await?;
         Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
     }
@@ -165,7 +165,7 @@ fn left_out_of<'a>(command: &[String], applied: &'a Applied, redis: &ObjectKey) 
 
 /// The block with its hosts as they are called where it runs: a namespace may have another name there, and a certificate must have the true
 /// one. In commands `kubectl` takes the names that the manifests have.
-fn with_names_of_here(block: &Block, target: &dyn Target) -> Block {
+fn with_target_hosts(block: &Block, target: &dyn Target) -> Block {
     let mut named = block.clone();
     for namespace in namespaces_in_hosts(&block.text) {
         let written = format!("any.{namespace}.svc");

@@ -1,4 +1,4 @@
-//! Phrases about the servers that share a Redis: their databases and ports.
+//! Steps about the servers that share a Redis: their databases and ports.
 
 pub(super) mod bus;
 pub(super) mod cache;
@@ -11,7 +11,7 @@ use crate::{
     steps::{
         Failure, Step, World,
         phrase::rows,
-        servers::tenants::nobody_on,
+        servers::tenants::missing_server,
         stage::servers::{CALCULATOR, Server, database, services, targets, variable},
     },
 };
@@ -28,11 +28,11 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         listed.push(port);
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
             // What the others do counts more than that one is not here.
-            let nobody = nobody_on(world.stage.set()?.as_ref(), port);
-            if nobody.cause().is_none() {
-                return Err(nobody);
+            let failure = missing_server(world.stage.set()?.as_ref(), port);
+            if failure.cause().is_none() {
+                return Err(failure);
             }
-            missing = missing.or(Some(nobody));
+            missing = missing.or(Some(failure));
             continue;
         };
         let database = server.database.map_or_else(|| "none".to_owned(), |number| number.to_string());

@@ -1,7 +1,7 @@
 //! The stage of a scenario: which manifests, on which target, and what applying them came to.
 
+pub(super) mod crash;
 pub(super) mod invented;
-pub(super) mod last_words;
 pub(super) mod live;
 pub(super) mod obstacles;
 pub(super) mod servers;
@@ -43,7 +43,7 @@ pub(in crate::steps) struct Stage {
     stand_ins: stand_ins::StandIns,
     /// Why a violation may be due to a stand-in and not to the manifests.
     pub(in crate::steps) doubt: Option<String>,
-    /// Who is who in it, found out when it is first asked for: scripts are read for that.
+    /// The roles of its containers, found at the first use.
     roles: OnceCell<Arc<Roles>>,
     applied: Option<Applied>,
     /// The case's mutant has changed something.
@@ -114,8 +114,8 @@ impl Stage {
         self.target.as_ref()
     }
 
-    /// What anything may take here for which no manifest and no document gives a time: image at hand, an empty or small data set, busy cores.
-    pub(in crate::steps) fn patience(&self) -> Duration {
+    /// The timeout for what neither the manifests nor the document limit.
+    pub(in crate::steps) fn default_timeout(&self) -> Duration {
         self.places.patience()
     }
 

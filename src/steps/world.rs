@@ -1,4 +1,4 @@
-//! What the steps of one scenario share: a stage, data, faults and a trial, each with its own methods; here are only those that need several of them.
+//! The state that the steps of one scenario share.
 
 pub(super) mod history;
 pub(super) mod runtime;
@@ -13,7 +13,7 @@ use crate::{
         faults::Timeline,
         recommendations::Recommendations,
         stage::Stage,
-        survival::Trial,
+        survival::Engine,
     },
     target::{ContainerRef, Target},
     traffic::Progress,
@@ -30,7 +30,7 @@ pub struct World {
     pub(super) data: Data,
     pub(super) fault: Timeline,
     /// What any manifests' Redis keeps.
-    pub(super) trial: Trial,
+    pub(super) engine: Engine,
     pub(super) applications: Applications,
     pub(super) recommendations: Recommendations,
 }
@@ -49,7 +49,7 @@ impl World {
             stage: Stage::new(case, places, evidence),
             data: Data::default(),
             fault: Timeline::default(),
-            trial: Trial::default(),
+            engine: Engine::default(),
             applications: Applications::default(),
             recommendations: Recommendations::default(),
         }
@@ -102,15 +102,15 @@ impl World {
         self.stage.fixtures.clone()
     }
 
-    /// How clients fare that go on writing; nothing where none do.
+    /// The progress of the clients that keep writing, if there are any.
     #[must_use]
     pub fn clients(&self) -> Option<watch::Receiver<Progress>> {
-        self.trial.run.as_ref().filter(|run| run.has_own_clients())?.write_progress()
+        self.engine.run.as_ref().filter(|run| run.has_own_clients())?.write_progress()
     }
 
     /// Ends what the scenario itself does, and gathers what the target knows.
     pub async fn gather(&mut self) {
-        self.trial.stop(self.stage.evidence()).await;
+        self.engine.stop(self.stage.evidence()).await;
         self.stage.gather().await;
     }
 

@@ -54,7 +54,7 @@ fn name(policy: &Value) -> &str {
     json::text(policy, "/metadata/name")
 }
 
-/// What lets clients through beside a policy; it isolates nobody whom that one leaves open, clients apart, who may connect to everybody.
+/// The policies that admit the test clients beside this one. They isolate no other pod.
 fn beside(policy: &Value) -> Vec<Value> {
     let (label, value) = CLIENT_LABEL;
     let client = json!({ "matchLabels": { label: value } });
@@ -63,7 +63,7 @@ fn beside(policy: &Value) -> Vec<Value> {
     let out = json!({ "podSelector": client, "policyTypes": ["Egress"], "egress": [{}] });
     let into = isolates(policy, "Ingress").then(|| {
         let mut into = ours(format!("{}-{OURS}", name(policy)), into);
-        // Alone it would isolate whom nobody wants isolated any more: it goes with the other one.
+        // Alone it would isolate the pods, so it is deleted with the original.
         into["metadata"]["ownerReferences"] = json!([{ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
             "name": policy["metadata"]["name"], "uid": policy["metadata"]["uid"] }]);
         into

@@ -1,4 +1,4 @@
-//! Phrases about who gets in: passwords, certificates, network policies.
+//! Steps about who gets in: passwords, certificates, network policies.
 
 pub(super) mod admission;
 pub(super) mod passwords;

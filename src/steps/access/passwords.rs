@@ -1,4 +1,4 @@
-//! Phrases about the password: who must give it, and who could read it.
+//! Steps about the password: who must give it, and who could read it.
 
 use crate::{
     manifest::{Index, ManifestSet, ObjectKey, Workload, json},

@@ -1,4 +1,4 @@
-//! Phrases about TLS: whom clients trust, and who answers without it.
+//! Steps about TLS: whom clients trust, and who answers without it.
 
 use crate::{
     runbook::Block,
@@ -44,7 +44,7 @@ async fn a_certificate_lies_in(world: &mut World, certificate: String, key: Stri
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
         .to_owned();
     let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text: make, edits: Vec::new() };
-    world.carry_out("making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
+    world.run_block("making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
 }
 
 /// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the Secret `redis-tls`.
@@ -70,7 +70,7 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
     world.stage.note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
     let target = world.stage.target().await?;
     let names: String = hosts.map(|host| target.host(&host)).map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();
-    world.carry_out("generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
+    world.run_block("generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
 }
 
 /// Applies the overlay `tls` without a CA certificate, which the Secret does not contain.
@@ -85,7 +85,7 @@ async fn redis_does_not_start_and_says(world: &mut World, words: String) -> Step
     world.redis_ends_with(&words).await
 }
 
-/// The ports on which somebody listens, by `/proc/net/tcp` and `/proc/net/tcp6`.
+/// The listening ports in `/proc/net/tcp` and `/proc/net/tcp6`.
 fn listening(table: &str) -> BTreeSet<u16> {
     let port = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();

@@ -1,4 +1,4 @@
-//! Phrases about who reaches whom: pods with somebody else's labels, which policies judge as they would judge him.
+//! Steps about network policies, tested from pods with the labels of other workloads.
 
 use crate::{
     fault::Canary,
@@ -7,7 +7,7 @@ use crate::{
         Failure, Step, World,
         manifests::pods::lone_pod,
         phrase::rows,
-        stage::{Stage, obstacles::nothing_stands_for},
+        stage::{Stage, obstacles::missing_image},
     },
     survival::run::ping_from,
     target::{
@@ -34,7 +34,7 @@ const LEARNED: Duration = Duration::from_secs(20);
 /// Any user but root.
 const NOBODY: u32 = 65534;
 
-/// A pod in which an agent speaks for somebody else.
+/// A client pod with the labels of another workload.
 struct Visitor {
     client: Client,
     container: ContainerRef,
@@ -101,7 +101,7 @@ impl Stage {
     }
 }
 
-/// What became of a connection: whoever says anything was reached.
+/// The reply, or why no connection opened. An error reply counts as reached.
 async fn reaches(client: &Client, host: &str, port: u16) -> Step<Result<String, String>> {
     let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
     Ok(match &reply.answer {
@@ -134,7 +134,7 @@ impl World {
         let mut unasked = None;
         let mut asked = Vec::new();
         for connection in connections {
-            // Where nothing listens, silence is nobody's policy.
+            // A port without a listener says nothing about the policy.
             match self.stage.left_out_at(&workload, connection.port)? {
                 Some(without) => unasked = Some(without),
                 None => asked.push(connection),
@@ -169,7 +169,7 @@ impl World {
                 return Err(Failure::violated(problem).pointing_to(place));
             }
         }
-        unasked.map_or(Ok(()), |without| Err(nothing_stands_for(&without, &without.container)))
+        unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
     }
 }
 
@@ -189,8 +189,8 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
         if let Canary::Lost(why) = ping_from(target.as_ref(), &member.container, &other.endpoint).await? {
             return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
         }
-        if let Canary::Heard(said) = ping_from(target.as_ref(), &member.container, &greeter).await? {
-            return Err(Failure::violated(format!("{} reaches {peer} ({said})", member.name)).pointing_to(place));
+        if let Canary::Heard(reply) = ping_from(target.as_ref(), &member.container, &greeter).await? {
+            return Err(Failure::violated(format!("{} reaches {peer} ({reply})", member.name)).pointing_to(place));
         }
     }
     Ok(())

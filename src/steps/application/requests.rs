@@ -158,7 +158,8 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<(Arc<Client>
 /// Sends a request once, as soon as a connection opens: a Service learns of a ready pod with a delay.
 async fn exchange(world: &mut World, step: &gherkin::Step, request: Request, receiver: Receiver) -> Step {
     let target = world.stage.target().await?;
-    let answer = Until::within(world.stage.patience()).met(format!("an answer to {}", request.title()), || request.send(target.as_ref()));
+    let answer =
+        Until::within(world.stage.default_timeout()).met(format!("an answer to {}", request.title()), || request.send(target.as_ref()));
     let answer = world.stage.while_these_start(&receiver.workloads, answer).await?;
     let exchange = Exchange { request, answer, error_expected: false, position: step.position, place: receiver.place };
     exchange.record(world);

@@ -6,7 +6,7 @@ use crate::{
     manifest::Workload,
     steps::{
         Step, World,
-        stage::live::{container_in, is_ending, pods_of, restarts},
+        stage::live::{container_in, is_terminating, pods_of, restarts},
     },
     target::{ContainerRef, Kill},
 };
@@ -70,7 +70,7 @@ pub(super) async fn running(world: &mut World, workload: &Workload<'_>) -> Step<
     start(world, workload).await?;
     let key = workload.object.key();
     let mut pods = pods_of(world.stage.target().await?.as_ref(), &key).await?;
-    pods.retain(|pod| !is_ending(pod) && pod["status"]["phase"] == "Running");
+    pods.retain(|pod| !is_terminating(pod) && pod["status"]["phase"] == "Running");
     if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 

@@ -106,7 +106,9 @@ impl Stage {
                 format!("it keeps {} of {}, and {} are healthy", status.desired_healthy, status.expected_pods, status.current_healthy);
             Ok(if fits(&status) { Look::Ready(status) } else { Look::NotYet(seen) })
         };
-        self.watch(self.patience(), format!("{budget} to {what}"), poll).await.map_err(|late| late.pointing_to(self.place_of_budget()))
+        self.watch(self.default_timeout(), format!("{budget} to {what}"), poll)
+            .await
+            .map_err(|late| late.pointing_to(self.place_of_budget()))
     }
 
     /// The location of Redis' budget, or of its workload if it has none.

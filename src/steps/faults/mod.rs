@@ -55,7 +55,7 @@ impl World {
     pub(super) async fn inject_with<T>(&mut self, like: Option<survival::Event>, inject: impl AsyncFnOnce(&Run) -> Step<T>) -> Step<T> {
         let run = self.steady_run().await?;
         run.prepare_fault(like).await?;
-        self.trial.is_after_event = false;
+        self.engine.is_after_event = false;
         let result = inject(&run).await;
         self.record_faults(&run);
         result

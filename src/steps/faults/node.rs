@@ -60,7 +60,7 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
         }
         Ok(Look::NotYet(view.to_string()))
     };
-    let limit = fault::toleration(&run.deployment.pod(&old).json) + NODE_MONITOR + world.stage.patience();
+    let limit = fault::toleration(&run.deployment.pod(&old).json) + NODE_MONITOR + world.stage.default_timeout();
     let what = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
     let reason = Until::within(limit).on(run.target().changes()).met(what, poll).await?;
     world.stage.note(format!("while the node is gone: {reason}"));

@@ -1,4 +1,4 @@
-//! Phrases about where the Redis of a set run, and on which volumes.
+//! Steps about where the Redis of a set run, and on which volumes.
 
 use crate::{
     fault,

@@ -11,7 +11,7 @@ use cucumber::then;
 use serde_json::Value;
 use std::time::Duration;
 
-/// A probe that takes longer than this to notice is told so at once: nobody waits for such a verdict.
+/// No scenario waits for a probe that takes longer than this.
 const LONGEST: Duration = Duration::from_secs(15 * 60);
 
 /// Whether the victim's container has been restarted or replaced.
@@ -77,7 +77,7 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
     Until::within(with_slack(limit).saturating_sub(since.elapsed()))
         .on(target.changes())
         .met::<_, Failure, _>(format!("{address} to leave the Service of {}", redis.workload), || async {
-            // Asked before: one that was restarted meanwhile has left by its liveness, whatever its readiness said.
+            // Read first: a restarted container has left by its liveness probe, whatever its readiness was.
             let restarted = has_restarted(&run, &victim).await?;
             let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
             if serves(&slices, &redis, &address) {

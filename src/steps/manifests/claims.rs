@@ -1,4 +1,4 @@
-//! Phrases about claims and storage classes.
+//! Steps about claims and storage classes.
 
 use crate::{
     manifest::{Object, ObjectKey, Quantity, json, pointer},
@@ -84,7 +84,7 @@ async fn the_claim_is_bound(world: &mut World, name: String, namespace: String, 
     }
 }
 
-/// Whether a pod was put aside since its claim had no class, which it has now: the two news reach the scheduler by different ways, and the
+/// Whether a pod was put aside since its claim had no class, which it has now: the two news reach the scheduler by different statuses, and the
 /// one that would have woken it may come first.
 async fn is_overlooked(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
@@ -173,7 +173,7 @@ async fn the_variant_changes_only_the_class(world: &mut World, variant: String, 
     Err(Failure::violated(format!("it changes {difference}")))
 }
 
-/// Requests a larger volume, such as `20Gi`, as `kubectl patch` does. The result is checked by a later phrase.
+/// Requests a larger volume, such as `20Gi`, as `kubectl patch` does. The result is checked by a later step.
 #[when(expr = "the claim {string} in namespace {string} is patched to {string}")]
 async fn the_claim_is_patched(world: &mut World, name: String, namespace: String, size: String) -> Step {
     let (key, target) = (claim(world, &namespace, &name)?.key(), world.stage.target().await?);
@@ -259,7 +259,7 @@ fn is_at_least(quantity: &Value, other: &str) -> bool {
     Quantity::of(quantity).ok().zip(other.parse::<Quantity>().ok()).is_some_and(|(quantity, other)| quantity >= other)
 }
 
-/// API servers say "… must support resize" or "… does not allow volume expansion"; a malformed patch or a smaller size is told otherwise.
+/// API servers answer "… must support resize" or "… does not allow volume expansion".
 fn is_about_growing(reason: &str) -> bool {
     let reason = reason.to_lowercase();
     ["resize", "expand", "expansion"].iter().any(|word| reason.contains(word))

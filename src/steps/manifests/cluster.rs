@@ -1,4 +1,4 @@
-//! Phrases about the cluster that the manifests meet, and the one that only reads them.
+//! Steps about the cluster that the manifests meet, and the one that only reads them.
 
 use crate::{
     manifest::ObjectKey,

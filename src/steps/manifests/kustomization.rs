@@ -1,4 +1,4 @@
-//! Phrases about a kustomization's own text, and about its resources where a tree has another layout.
+//! Steps about a kustomization's own text, and about its resources where a tree has another layout.
 
 use crate::{
     manifest::{ManifestSet, Place},
@@ -6,7 +6,7 @@ use crate::{
 };
 use cucumber::{gherkin, then};
 
-/// Compares `resources` in the `kustomization.yaml` of this folder with the table below the phrase.
+/// Compares `resources` in the `kustomization.yaml` of this folder with the table below the step.
 #[then(expr = "the kustomization {string} lists")]
 async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder: String) -> Step {
     let rows = rows(step)?;
@@ -37,7 +37,7 @@ fn nine_by_role(world: &mut World, expected: usize) -> Step {
     let (set, redis) = (world.stage.written()?, world.stage.redis()?);
     let namespace = redis.workload.namespace.clone();
     let of_kind = |kind: &str| set.of_kind(kind).filter(|object| object.namespace() == namespace || object.name() == namespace).count();
-    // One that is led astray by its address is a workload still: what it connects to is another promise.
+    // A workload with a wrong address still counts. Another guarantee is about its address.
     let beside = set.workloads().filter(|workload| workload.lasts() && workload.object.namespace() == namespace);
     let others = beside.filter(|workload| workload.object.key() != redis.workload).count();
     let found = [

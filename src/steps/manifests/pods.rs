@@ -1,4 +1,4 @@
-//! Phrases about the pods that the set asks for, and the address of one.
+//! Steps about the pods that the set asks for, and the address of one.
 
 use crate::{
     manifest::{Object, ObjectKey, Place, Workload, json, json::holds},
@@ -7,10 +7,10 @@ use crate::{
         stage::{
             Stage,
             live::{describe, pods_of},
-            obstacles::nothing_stands_for,
+            obstacles::missing_image,
         },
     },
-    target::{RESTARTS, Target, hopeless},
+    target::{RESTARTS, Target, permanent_obstacle},
     wait::Look,
 };
 use cucumber::then;
@@ -36,13 +36,13 @@ impl Stage {
     pub(in crate::steps) async fn address_of(&self, pod: &ObjectKey) -> Step<String> {
         let poll = async |target: &dyn Target| {
             let Some(live) = target.get(pod).await? else { return Ok(Look::NotYet("it is not there".into())) };
-            if let Some(obstacle) = hopeless(&live, "", RESTARTS) {
+            if let Some(obstacle) = permanent_obstacle(&live, "", RESTARTS) {
                 return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
             }
             let address = live["status"]["podIP"].as_str().filter(|_| holds(&live, "Ready"));
             Ok(address.map_or_else(|| Look::NotYet(live["status"].to_string()), |address| Look::Ready(address.to_owned())))
         };
-        self.watch(self.patience(), format!("{pod} to be ready"), poll).await
+        self.watch(self.default_timeout(), format!("{pod} to be ready"), poll).await
     }
 }
 
@@ -69,13 +69,13 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
             let idle = applied.without_program.iter().find(|without| is_idle && without.owner == *key);
             let mut init = own.iter().flat_map(|pod| json::list(pod, "/status/initContainerStatuses")).filter(|status| lacks_image(status));
             if let Some(without) = idle.or_else(|| init.find_map(|status| applied.left_out(key, json::text(status, "/name")))) {
-                return Err(nothing_stands_for(without, &without.container));
+                return Err(missing_image(without, &without.container));
             }
             return Ok(Look::NotYet(describe(&own, &target.list("Event", Some(&key.namespace)).await?, key)));
         }
         Ok(Look::Ready(()))
     };
-    world.stage.watch(world.stage.patience(), "every workload to have its pods".into(), poll).await
+    world.stage.watch(world.stage.default_timeout(), "every workload to have its pods".into(), poll).await
 }
 
 /// Fails if pods start only because of a stand-in. The built-in document lists a ServiceAccount and one ConfigMap, and no Secret.

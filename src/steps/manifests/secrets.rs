@@ -1,4 +1,4 @@
-//! Phrases about Secrets in the manifests.
+//! Steps about Secrets in the manifests.
 
 use crate::{
     manifest::{Object, ObjectKey, Place, json, pointer},
@@ -8,7 +8,7 @@ use crate::{
 use cucumber::then;
 use std::collections::BTreeMap;
 
-/// Compares the decoded value in the manifests. A later phrase can connect to it if it is the address of a Redis.
+/// Compares the decoded value in the manifests. A later step can connect to it if it is the address of a Redis.
 #[then(expr = "the key {string} of the secret {string} is {string}")]
 async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, expected: String) -> Step {
     // No pod can take a Secret of another namespace.

@@ -52,7 +52,7 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     ),
     ("More about your application", &["application/"]),
     (
-        "More ways to start Redis",
+        "More statuses to start Redis",
         &[
             "Redis runs from the variant {string} with these settings",
             "the manifests are applied",

@@ -1,4 +1,4 @@
-//! Phrases about memory: eviction under pressure, and head-room over the store.
+//! Steps about memory: eviction under pressure, and head-room over the store.
 
 use crate::{
     steps::{Failure, Step, World},
@@ -99,8 +99,7 @@ async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> S
     let mut all = Tally::default();
     load(&client, &endpoint, Load::set("idle:{}", 0..half, VALUE), &mut all).await?;
     load(&client, &endpoint, Load::set("busy:{}", 0..half, VALUE), &mut all).await?;
-    // Redis counts idle time in whole seconds: before that all keys look alike to it. A key that is evicted already says nothing: the
-    // next look asks for the next one.
+    // Redis counts idle time in whole seconds. Each poll asks for another key, because one may be evicted already.
     let mut asked = 0;
     Until::within(Duration::from_secs(20))
         .every(Duration::from_millis(200))
@@ -242,8 +241,8 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
         written += batch;
         evicted = figure(world, &endpoint, "evicted_keys").await?;
     }
-    let look = format!("local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end return n");
-    let torn = client.load(&endpoint, Load::command(&["EVAL", &look, "1", "stream:{}"], 0..written)).await?;
+    let count = format!("local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end return n");
+    let torn = client.load(&endpoint, Load::command(&["EVAL", &count, "1", "stream:{}"], 0..written)).await?;
     if torn.unknown > 0 || torn.refusals() > 0 {
         let why = torn.refused.keys().next().or(torn.first_unknown.as_ref()).cloned().unwrap_or_default();
         return Err(Failure::broken(format!("{} streams could not be looked at: {why}", torn.unknown + torn.refusals())));

@@ -1,7 +1,7 @@
-//! Phrases about a master, its replicas and the Sentinels that watch them.
+//! Steps about a master, its replicas and the Sentinels that watch them.
 
 use crate::{
-    steps::{Failure, Step, World, stage::obstacles::nothing_stands_for},
+    steps::{Failure, Step, World, stage::obstacles::missing_image},
     survival::{
         replies,
         run::{Goal, Run},
@@ -27,7 +27,7 @@ impl World {
         let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
         let run = self.run().await?;
         if let Some(without) = run.plan.applied.left_out(&sentinel.workload, &sentinel.name) {
-            return Err(nothing_stands_for(without, "redis-sentinel"));
+            return Err(missing_image(without, "redis-sentinel"));
         }
         let before = run.observation.borrow().before.clone();
         let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
@@ -61,7 +61,7 @@ impl World {
                 Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
             }))
         };
-        let wait = Until::within(self.stage.patience()).every(Duration::from_millis(250));
+        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(250));
         wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await?;
         Ok(run)
     }
@@ -74,11 +74,11 @@ impl World {
             let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
             Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
         };
-        let wait = Until::within(self.stage.patience()).every(Duration::from_millis(100));
+        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(100));
         wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
         let all = self.every_redis().await?;
         for redis in &all {
-            let comparison = self.trial.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
+            let comparison = self.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
             if !comparison.is_whole() {
                 return Err(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
             }
@@ -168,7 +168,7 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
-        let version = version.ok_or_else(|| Failure::broken(format!("{} does not tell its version", member.name)))?.to_owned();
+        let version = version.ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?.to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");
             return Err(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).unless(doubt));

@@ -1,4 +1,4 @@
-//! Phrases about settings that a document tells to put into Redis' own configuration.
+//! Steps about settings that a document tells to put into Redis' own configuration.
 
 use crate::{
     manifest::{ManifestSet, Quantity, roles},
@@ -110,20 +110,20 @@ impl World {
     }
 }
 
-/// Replaces lines of the Redis configuration by those below the phrase and applies the manifests, without waiting for Redis.
+/// Replaces lines of the Redis configuration by those below the step and applies the manifests, without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.apply_with(".", step).await
 }
 
-/// Replaces lines of the Redis configuration by those below the phrase and waits until Redis is ready.
+/// Replaces lines of the Redis configuration by those below the step and waits until Redis is ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.apply_with(".", step).await?;
     world.runs_with_settings(step).await
 }
 
-/// Applies this overlay with the configuration lines below the phrase and waits until Redis is ready.
+/// Applies this overlay with the configuration lines below the step and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {
     world.apply_with(&variant, step).await?;

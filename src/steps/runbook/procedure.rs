@@ -51,7 +51,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     world.stage.note("the procedure is the document's, with the pod names and password of these manifests");
     let variables: Vec<(&str, &str)> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let folder = world.stage.evidence().folder().to_owned();
-    world.carry_out(&format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
+    world.run_block(&format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
 }
 
 /// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
@@ -80,7 +80,7 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
         return Err(Failure::broken(format!("{file} cannot be copied to {container}: {}", String::from_utf8_lossy(&copied.stderr))));
     }
     let (client, ledger) = (world.client().await?, world.ledger().await?);
-    let loaded = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("a new Redis to load {file}"), || async {
+    let loaded = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(format!("a new Redis to load {file}"), || async {
         let reply = client.command(&endpoint, &["PING"]).await?;
         Ok(if reply.is_pong() { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
     });

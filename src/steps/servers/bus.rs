@@ -1,4 +1,4 @@
-//! Phrases about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
+//! Steps about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Place, Workload},
@@ -51,7 +51,7 @@ async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
     let reachable = clients().filter_map(|client| Some((client, ports_of(set.as_ref(), &client.id.workload)?)));
     let found = reachable.min_by_key(|(client, _)| !client.id.workload.name.contains("dispatcher"));
     let Some((client, (service, port))) = found else {
-        return Err(match led_astray(set.as_ref()) {
+        return Err(match stray_address(set.as_ref()) {
             Some(place) if clients().next().is_none() => {
                 Failure::violated_at(place, "the address of Redis that a workload is given leads to no Redis of its namespace")
             }
@@ -64,7 +64,7 @@ async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
 }
 
 /// Where an address of some Redis stands that a workload is given; asked only where none of them leads to this one.
-fn led_astray(set: &ManifestSet) -> Option<Place> {
+fn stray_address(set: &ManifestSet) -> Option<Place> {
     let containers = set.workloads().flat_map(|workload| workload.containers().collect::<Vec<_>>());
     let mut variables = containers.flat_map(|container| set.environment(&container));
     let is_address = |value: &str| ["redis://", "rediss://"].iter().any(|scheme| value.trim().starts_with(scheme));
@@ -80,7 +80,7 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
     world.stage.ready_pods(&workload, |_| Ok(true)).await.map_err(|failure| failure.unless(misfit))?;
     // Ready is not yet reachable: its Service learns of it a moment later.
     let request = HttpRequest { method: "GET".into(), url, ..HttpRequest::default() };
-    let answer = Until::within(world.stage.patience()).met::<_, Failure, _>(format!("{workload} to answer"), || async {
+    let answer = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(format!("{workload} to answer"), || async {
         Ok(match client.http(&request).await? {
             Ok(answer) if answer.status == 200 => Look::Ready(()),
             Ok(answer) if answer.status < 500 => {
@@ -242,7 +242,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
         let given = (first > 0).then(|| first / 1000..=first / 1000 + 60);
         return Err(Failure::violated(wrong).pointing_to(place_of(world, &workload, given.as_ref())));
     }
-    // XADD itself never renews it. Whoever writes the entries may: so it is the dispatcher's own later entries that are waited for.
+    // XADD never renews it, but the dispatcher may. So this waits for its entries.
     let asked = Instant::now();
     let length = world.command(&endpoint, &["XLEN", &job.stream]).await?;
     let before = length.as_i64().unwrap_or(0);

@@ -128,7 +128,7 @@ impl World {
     }
 }
 
-/// Compares a table in this Markdown file, which belongs to the manifests, with the table below the phrase.
+/// Compares a table in this Markdown file, which belongs to the manifests, with the table below the step.
 #[then(expr = "the table in {string} reads")]
 async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;

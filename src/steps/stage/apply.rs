@@ -4,7 +4,7 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     steps::{
         Failure, Step,
-        stage::{Stage, exporters, obstacles::needed, servers::with_servers_asleep},
+        stage::{Stage, exporters, obstacles::needed, servers::with_servers_stopped},
     },
     target::{Applied, Refusal, TargetError, WithoutProgram, apply_accepted},
 };
@@ -20,9 +20,10 @@ impl Stage {
         }
         let objects: &[Object] = &objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect::<Vec<_>>();
         let applied = match self.places.applied(&self.case) {
-            None => self.apply_anew(objects).await?,
+            None => self.apply_with_namespaces(objects).await?,
             Some(common) => {
-                let first = common.get_or_try_init(|| async { Ok::<_, Failure>((objects.to_vec(), self.apply_anew(objects).await?)) });
+                let first =
+                    common.get_or_try_init(|| async { Ok::<_, Failure>((objects.to_vec(), self.apply_with_namespaces(objects).await?)) });
                 let (theirs, applied) = first.await?;
                 if !theirs.iter().map(|object| &object.json).eq(objects.iter().map(|object| &object.json)) {
                     return Err(Failure::broken("scenarios that are tagged @shared apply the same manifests, and this one others"));
@@ -34,13 +35,13 @@ impl Stage {
         Ok(())
     }
 
-    async fn apply_anew(&mut self, objects: &[Object]) -> Step<Applied> {
+    async fn apply_with_namespaces(&mut self, objects: &[Object]) -> Step<Applied> {
         let target = self.target().await?;
         let mut all = self.namespaces_in_no_file(objects).await?;
         all.extend(self.classes_in_no_file(objects).await?);
         match self.set() {
             Ok(_) if !self.names_an_application() => {
-                all.extend(with_servers_asleep(&self.databases()?, objects));
+                all.extend(with_servers_stopped(&self.databases()?, objects));
             }
             _ => all.extend_from_slice(objects),
         }
@@ -118,7 +119,7 @@ impl Stage {
         Ok(in_a_file || self.live(kind, "", name).await?.is_some())
     }
 
-    /// The namespaces that objects live in and that neither they nor the cluster hold: whoever applies such files has made them by hand.
+    /// The namespaces that the objects use and that neither they nor the cluster have.
     pub(in crate::steps) async fn namespaces_in_no_file(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
         let used: BTreeSet<&str> = objects.iter().map(Object::namespace).filter(|name| !name.is_empty()).collect();
         let mut made = Vec::new();
@@ -133,8 +134,7 @@ impl Stage {
         Ok(made)
     }
 
-    /// The storage classes that claims name and that neither the objects nor the cluster hold: whoever names one has a cluster with it, and
-    /// what else the set promises is tried as it would be there.
+    /// The storage classes that claims name and that neither the objects nor the cluster have.
     async fn classes_in_no_file(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
         let mut made = Vec::new();
         let absent = self.absent_class.clone();

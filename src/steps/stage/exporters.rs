@@ -8,7 +8,7 @@ use crate::{
         Failure, Step,
         stage::{Stage, live::pods_of},
     },
-    target::{Manner, Obstacle, RESTARTS, WithoutProgram, hopeless},
+    target::{Manner, Obstacle, RESTARTS, WithoutProgram, permanent_obstacle},
 };
 use serde_json::{Value, json};
 
@@ -64,7 +64,7 @@ impl Stage {
 /// Why this container of a pod does not start, whatever the others do.
 fn obstacle_of(pod: &Value, container: &str) -> Option<Obstacle> {
     let status = pod["status"]["containerStatuses"].as_array()?.iter().find(|status| status["name"] == container)?;
-    hopeless(&json!({ "status": { "containerStatuses": [status] } }), "", RESTARTS)
+    permanent_obstacle(&json!({ "status": { "containerStatuses": [status] } }), "", RESTARTS)
 }
 
 /// The objects without these containers.

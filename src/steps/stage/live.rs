@@ -28,14 +28,14 @@ impl Stage {
         is_done: impl Fn(&[Value], u64) -> Step<bool>,
     ) -> Step<Vec<Value>> {
         let (target, unschedulable) = (self.target().await?, Cell::new(false));
-        let limit = self.patience() + self.set()?.get(key).and_then(Workload::of).as_ref().map(start_time).unwrap_or_default();
+        let limit = self.default_timeout() + self.set()?.get(key).and_then(Workload::of).as_ref().map(start_time).unwrap_or_default();
         let poll = || async {
             let live = target.get(key).await?.ok_or_else(|| Failure::broken(format!("{key} was not applied")))?;
             let wanted = live["spec"]["replicas"].as_u64().or(live["status"]["desiredNumberScheduled"].as_u64()).unwrap_or(1).max(1);
             let pods = pods_of(target.as_ref(), key).await?;
             unschedulable.set(pods.iter().filter_map(|pod| condition(pod, "PodScheduled")).any(|scheduled| scheduled["status"] == "False"));
             if is_done(&pods, wanted)? {
-                return Ok(Look::Ready(pods.into_iter().filter(|pod| !is_ending(pod)).collect()));
+                return Ok(Look::Ready(pods.into_iter().filter(|pod| !is_terminating(pod)).collect()));
             }
             Ok(Look::NotYet(describe(&pods, &target.list("Event", Some(&key.namespace)).await?, key)))
         };
@@ -47,7 +47,7 @@ impl Stage {
     /// Waits until the workload has all its pods, and each is ready and `counts`.
     pub(in crate::steps) async fn ready_pods(&mut self, key: &ObjectKey, counts: impl Fn(&Value) -> Step<bool>) -> Step<Vec<Value>> {
         let is_done = |pods: &[Value], wanted| {
-            let staying = pods.iter().filter(|pod| !is_ending(pod));
+            let staying = pods.iter().filter(|pod| !is_terminating(pod));
             let fits = staying.map(|pod| Ok(counts(pod)? && holds(pod, "Ready"))).collect::<Step<Vec<bool>>>()?;
             Ok(fits.len() as u64 >= wanted && !fits.contains(&false))
         };
@@ -64,14 +64,14 @@ pub(in crate::steps) fn volume_at<'p>(pod: &'p Value, container: &str, directory
 }
 
 /// Whether the pod is about to be gone.
-pub(in crate::steps) fn is_ending(pod: &Value) -> bool {
+pub(in crate::steps) fn is_terminating(pod: &Value) -> bool {
     !pod["metadata"]["deletionTimestamp"].is_null()
 }
 
 /// What is seen of the pods, in one sentence each.
 pub(in crate::steps) fn describe(pods: &[Value], events: &[Value], workload: &ObjectKey) -> String {
     if pods.is_empty() {
-        // Whoever could make no pod says so in a warning: the workload itself, or its replica set.
+        // The workload or its ReplicaSet has a warning if it could not create a pod.
         let warning = events.iter().rfind(|event| event["type"] == "Warning" && makes(workload, &event["involvedObject"]));
         return format!("no pod of {workload}; {}", warning.map_or_else(|| last_event(events, workload), words));
     }
@@ -79,7 +79,7 @@ pub(in crate::steps) fn describe(pods: &[Value], events: &[Value], workload: &Ob
         .map(|pod| {
             let key = key_of(pod);
             let states: Vec<String> = pod["status"]["containerStatuses"].as_array().into_iter().flatten().map(state).collect();
-            let ending = if is_ending(pod) { ", ending" } else { "" };
+            let ending = if is_terminating(pod) { ", ending" } else { "" };
             format!(
                 "{} is {}{ending} [{}]; {}",
                 key.name,

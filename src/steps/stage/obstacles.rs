@@ -57,7 +57,7 @@ impl Stage {
     pub(in crate::steps) fn has_a_program(&mut self, workload: &ObjectKey, program: &str) -> Step {
         let applied = self.applied()?;
         if let Some(without) = applied.without_program.iter().find(|without| without.owner == *workload) {
-            return Err(nothing_stands_for(without, program));
+            return Err(missing_image(without, program));
         }
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: BTreeSet<_> = fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
@@ -73,7 +73,7 @@ pub(super) fn needed<'s>(set: &'s ManifestSet, redis: &Redis) -> Vec<Container<'
 }
 
 /// The failure of a role for whose image there is no program here; `program` is what it would be called.
-pub(in crate::steps) fn nothing_stands_for(without: &WithoutProgram, program: &str) -> Failure {
+pub(in crate::steps) fn missing_image(without: &WithoutProgram, program: &str) -> Failure {
     let WithoutProgram { image, reason, .. } = without;
     let reason = reason.clone().unwrap_or_else(|| {
         format!("no program here stands for it; name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/{program} }}")

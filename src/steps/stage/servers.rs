@@ -103,7 +103,7 @@ pub(in crate::steps) fn targets(services: &[&Object], workload: &Workload<'_>, p
 }
 
 /// The objects with servers that have no pod yet: most scenarios speak of Redis alone, and start none.
-pub(in crate::steps) fn with_servers_asleep(all: &[Server], objects: &[Object]) -> Vec<Object> {
+pub(in crate::steps) fn with_servers_stopped(all: &[Server], objects: &[Object]) -> Vec<Object> {
     let is_known = |port: &u64| *port == CALCULATOR || SERVERS.iter().any(|(_, known, _)| known == port);
     let has_known = all.iter().any(|server| server.database.is_some() && server.ports.iter().any(is_known));
     let is_sibling =

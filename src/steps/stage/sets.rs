@@ -182,7 +182,7 @@ impl Stage {
     pub(in crate::steps) async fn set_of(&self, folder: &Path) -> Step<Arc<ManifestSet>> {
         if let Some((copied, _)) = &self.copy {
             let set = ManifestSet::load(folder).await.map_err(|error| Failure::from(&error))?;
-            // The copy is gone when somebody reads of it.
+            // The copy is deleted before the report is read.
             return Ok(Arc::new(set.told_below(copied, &home(&self.case.subject.system.tree))));
         }
         self.case.subject.render(folder).await.map_err(|error| Failure::from(error.as_ref()))

@@ -6,7 +6,7 @@ use crate::{
         Failure, Step,
         stage::{
             Stage,
-            live::{container_in, is_ending, pods_of, start_time},
+            live::{container_in, is_terminating, pods_of, start_time},
         },
     },
     survival::run::peers,
@@ -121,7 +121,7 @@ impl Stage {
     /// The pods of Redis that are not terminating.
     pub(in crate::steps) async fn redis_pods(&mut self) -> Step<Vec<Value>> {
         let pods = pods_of(self.target().await?.as_ref(), &self.redis()?.workload).await?;
-        Ok(pods.into_iter().filter(|pod| !is_ending(pod)).collect())
+        Ok(pods.into_iter().filter(|pod| !is_terminating(pod)).collect())
     }
 
     /// The one pod of Redis that is not ending.
@@ -140,7 +140,7 @@ impl Stage {
 
     /// How long the manifests let Redis take from the start of its container until it is ready.
     pub(in crate::steps) fn start_limit(&self) -> Step<Duration> {
-        Ok(Workload::of(&self.redis_object()?).as_ref().map(start_time).unwrap_or_default() + self.patience())
+        Ok(Workload::of(&self.redis_object()?).as_ref().map(start_time).unwrap_or_default() + self.default_timeout())
     }
 
     /// The grace period of Redis' pod.

@@ -52,8 +52,8 @@ impl World {
         if server.replicas == Some(0) {
             return Err(Failure::skipped(format!("{} asks for no pod ({})", redis.workload, replicas_place(&set, &redis))));
         }
-        self.trial.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
-        if self.trial.impossible.is_some() {
+        self.engine.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
+        if self.engine.impossible.is_some() {
             return Ok(None);
         }
         let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
@@ -75,21 +75,21 @@ impl World {
     pub(super) async fn deploy(&mut self, objects: Vec<Object>) -> Step {
         let redis = self.stage.redis()?;
         self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
-        self.trial.objects = objects;
+        self.engine.objects = objects;
         self.run().await.map(drop)
     }
 
     pub(in crate::steps) fn plan(&self) -> Step<Plan> {
         Ok(Plan {
             set: self.stage.set()?,
-            objects: self.trial.objects.clone(),
+            objects: self.engine.objects.clone(),
             roles: self.stage.roles()?,
             redis: self.stage.redis()?.role,
             // A runbook applies its objects itself.
             applied: self.stage.applied().cloned().unwrap_or_default(),
             config: self.stage.case.subject.config.clone(),
             redactor: self.stage.evidence().redactor().clone(),
-            start_timeout: self.stage.patience(),
+            start_timeout: self.stage.default_timeout(),
         })
     }
 }

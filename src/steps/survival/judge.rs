@@ -3,7 +3,7 @@
 use crate::{
     manifest::Workload,
     rules,
-    steps::{Failure, Step, World, stage::last_words::misses_a_tool},
+    steps::{Failure, Step, World, stage::crash::misses_a_tool},
     survival::{
         Event, Fate, Severity,
         check::check,
@@ -52,7 +52,7 @@ impl World {
         }
         let compared = Box::pin(run.finish()).await?;
         self.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
-        self.trial.compared = Some(compared);
+        self.engine.compared = Some(compared);
         if run.observation.borrow().after.is_some() {
             self.explain_crashes(run).await?;
         }
@@ -105,7 +105,7 @@ impl World {
             return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
         };
         let empty = self.empty_result(event, checked.fate);
-        self.trial.result = Some(Survival {
+        self.engine.result = Some(Survival {
             reason: (checked.fate == Fate::NotTried)
                 .then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
             acknowledged: checked.acknowledged,
@@ -142,7 +142,7 @@ impl World {
     fn result_of(&mut self, result: &ScenarioResult) -> Option<Survival> {
         let mut survival = self.empty_result(self.stage.case.event()?, Fate::NotTried);
         match &result.outcome {
-            _ if self.trial.result.is_some() => return self.trial.result.take(),
+            _ if self.engine.result.is_some() => return self.engine.result.take(),
             Outcome::Failed { message, .. } => {
                 let place = result.manifests.first().cloned();
                 survival.details.findings.push(rules::failed_start(survival.redis.clone(), message.clone(), place.clone()));
@@ -150,7 +150,7 @@ impl World {
             }
             Outcome::Unsupported { capability, reason } => survival.reason = Some(format!("{capability}: {reason}")),
             Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => survival.reason = Some(reason.clone()),
-            Outcome::Passed => survival.reason = self.trial.impossible.take().or_else(|| Some("nothing happened".into())),
+            Outcome::Passed => survival.reason = self.engine.impossible.take().or_else(|| Some("nothing happened".into())),
         }
         Some(survival)
     }

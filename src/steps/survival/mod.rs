@@ -22,7 +22,7 @@ const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 
 /// The engine's state in one scenario.
 #[derive(Default)]
-pub(super) struct Trial {
+pub(super) struct Engine {
     pub(super) run: Option<Rc<Run>>,
     /// The last fault was a whole event, from which the deployment must recover.
     pub(super) is_after_event: bool,
@@ -38,7 +38,7 @@ pub(super) struct Trial {
     result: Option<Survival>,
 }
 
-impl Trial {
+impl Engine {
     /// Stops the clients that a scenario has left running, and keeps their records.
     pub(super) async fn stop(&mut self, evidence: &Evidence) {
         let Some(run) = self.run.take() else { return };
@@ -61,7 +61,7 @@ impl World {
     /// The run. After an event, fails unless the deployment has recovered from it.
     pub(super) async fn recovered_run(&mut self) -> Step<Rc<Run>> {
         let run = self.run().await?;
-        if self.trial.is_after_event
+        if self.engine.is_after_event
             && let Some(symptom) = run.recovery_error().await?
         {
             return Err(self.with_findings(&run, Failure::violated(&symptom.text), vec![symptom]).await);
@@ -77,7 +77,7 @@ impl World {
         run.inject(event).await?;
         let run = self.follow(run);
         self.record_faults(&run);
-        self.trial.is_after_event = true;
+        self.engine.is_after_event = true;
         // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
         match &run.observation.borrow().skipped {
             Some(reason) if self.stage.case.event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
@@ -106,16 +106,16 @@ async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    if world.trial.impossible.is_some() { Ok(()) } else { world.inject_event(event).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { world.inject_event(event).await }
 }
 
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data. After an event, Redis must also recover.
 #[then("what was acknowledged is kept as far as the manifests promise")]
 async fn kept_as_far_as_promised(world: &mut World) -> Step {
-    if world.trial.impossible.is_some() {
+    if world.engine.impossible.is_some() {
         return Ok(());
     }
-    let run = world.trial.run.clone().ok_or_else(|| Failure::broken(NEEDS_WRITES))?;
+    let run = world.engine.run.clone().ok_or_else(|| Failure::broken(NEEDS_WRITES))?;
     if run.observation.borrow().shards.iter().all(|shard| shard.acknowledged == 0) {
         return Err(Failure::broken(NEEDS_WRITES));
     }
@@ -130,7 +130,7 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
 /// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
 #[then("no write that was acknowledged before or during the event is lost")]
 async fn no_write_is_lost(world: &mut World) -> Step {
-    let run = world.trial.run.clone().filter(|run| run.observation.borrow().event.is_some());
+    let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());
     let run = run.ok_or_else(|| Failure::broken("this step needs an event: When \"power-cut\" happens to it"))?;
     if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
         world.judge(&run).await?;

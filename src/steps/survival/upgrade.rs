@@ -38,7 +38,7 @@ impl World {
             Err(failure) => Err(failure),
         };
         self.stage.keep_set(new);
-        (self.stage.case.redis, self.trial.result) = (index, None);
+        (self.stage.case.redis, self.engine.result) = (index, None);
         deployed.map_err(
             |failure| if failure.is_violation() { failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run) } else { failure },
         )
@@ -50,9 +50,9 @@ impl World {
             return Ok(());
         }
         let objects = self.objects_to_apply().await?.unwrap_or_default();
-        self.trial.objects = [self.stage.namespaces_in_no_file(&objects).await?, objects].concat();
+        self.engine.objects = [self.stage.namespaces_in_no_file(&objects).await?, objects].concat();
         // The clients get past each network policy, so new ones are applied first.
-        let first = self.trial.objects.iter().filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()));
+        let first = self.engine.objects.iter().filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()));
         let target = self.stage.target().await?;
         apply_accepted(target.as_ref(), first.cloned().collect()).await?;
         admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
@@ -64,6 +64,6 @@ impl World {
     pub(super) fn follow(&mut self, run: Rc<Run>) -> Rc<Run> {
         let Some(next) = run.successor.take() else { return run };
         self.stage.was_applied(&next.plan.applied, &next.plan.objects);
-        Rc::clone(self.trial.run.insert(Rc::from(next)))
+        Rc::clone(self.engine.run.insert(Rc::from(next)))
     }
 }

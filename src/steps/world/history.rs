@@ -13,17 +13,17 @@ use std::{
 
 /// So many numbers for each fate: a column of some points on any screen.
 const BINS: u32 = 120;
-/// Most times of one server that are told apart; the shortest give way.
+/// The maximum number of states per server. The shortest are merged.
 const STOOD: usize = 60;
-/// Most servers and events that are told; a scenario has some of each.
-const TOLD: usize = 24;
+/// The maximum number of servers and of events in a history.
+const MAX_LISTED: usize = 24;
 /// What is shown before the first fault and after the last change, at least.
 const AROUND: Duration = Duration::from_millis(500);
 
 /// Everything that a scenario has seen of its faults.
 struct Seen<'s> {
     clock: Clock,
-    /// What was broken and mended.
+    /// The faults and their healing.
     events: &'s [Event],
     limit: Option<&'s Limit>,
     ledger: &'s Ledger,
@@ -35,8 +35,8 @@ impl World {
     /// What was seen over time, where something was broken.
     #[must_use]
     pub fn history(&self) -> Option<History> {
-        let (events, limit, trial) = (&self.fault.events, self.fault.limit.as_ref(), &self.trial);
-        let (ledger, compared, observed) = (&trial.ledger, trial.compared.as_ref(), trial.observed.as_ref());
+        let (events, limit, engine) = (&self.fault.events, self.fault.limit.as_ref(), &self.engine);
+        let (ledger, compared, observed) = (&engine.ledger, engine.compared.as_ref(), engine.observed.as_ref());
         Seen { clock: self.stage.evidence().clock(), events, limit, ledger, compared, observed }.history()
     }
 
@@ -62,10 +62,10 @@ impl Seen<'_> {
         let broken = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
         let servers = self.servers();
         let mut events = self.events.to_vec();
-        events.extend(self.told_by_sentinels());
+        events.extend(self.sentinel_events());
         events.extend(began_to_write(&servers, broken, self.observed.is_some()));
         events.sort_by_key(|event| event.at);
-        events.truncate(TOLD);
+        events.truncate(MAX_LISTED);
         let outages = traffic::Outage::each(&self.ledger.writes, &faults_unix_ns(self.events, &self.clock), self.compared);
         let outage = traffic::Outage::longest(&outages).map(|outage| self.outage(outage));
         let loss = self.loss(&outages, broken);
@@ -80,14 +80,14 @@ impl Seen<'_> {
         let around = (last.saturating_sub(broken) / 8).max(AROUND);
         // What was lost may have been written long before: the picture is of the fault.
         let from = first.min(broken).max(broken.saturating_sub(around * 4)).saturating_sub(around);
-        // No more room than a margin for times that nobody saw.
+        // Time without observations gets only a margin.
         let seen = self.seen();
         let from = from.max(seen.from.min(broken.saturating_sub(around / 4)));
         let until = (last + around).min(seen.until.max(last + around / 4));
         let bin = Duration::from_millis(u64::try_from((until - from).as_millis()).unwrap_or(u64::MAX) / u64::from(BINS) + 1);
         let span = Span { from, until: from + bin * BINS };
         events.retain(|event| event.at >= span.from);
-        let servers = servers.into_iter().filter_map(|server| clipped(server, span)).take(TOLD).collect();
+        let servers = servers.into_iter().filter_map(|server| clipped(server, span)).take(MAX_LISTED).collect();
         let writes = (!self.ledger.writes.is_empty()).then(|| self.writes(span, bin));
         Some(History { span, events, writes, servers, outage, loss, two_masters, limit: self.limit.cloned() })
     }
@@ -100,8 +100,8 @@ impl Seen<'_> {
     /// From the first that was seen until the last.
     fn seen(&self) -> Span {
         let writes = self.ledger.writes.iter().map(|write| (write.sent_unix_ns, write.answered_unix_ns));
-        let looks = self.observed.into_iter().flat_map(|observed| &observed.spans).map(|seen| (seen.from_unix_ns, seen.until_unix_ns));
-        let whole = writes.chain(looks).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+        let polls = self.observed.into_iter().flat_map(|observed| &observed.spans).map(|seen| (seen.from_unix_ns, seen.until_unix_ns));
+        let whole = writes.chain(polls).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
         whole.map(|(first, last)| self.span(first, last)).unwrap_or_default()
     }
 
@@ -140,7 +140,7 @@ impl Seen<'_> {
             *first = (*first).min(write.sent_unix_ns);
             *last = (*last).max(write.answered_unix_ns);
         }
-        writes.went_on = workloads.into_values().filter_map(|(first, last)| self.span(first, last).within(span)).take(TOLD).collect();
+        writes.went_on = workloads.into_values().filter_map(|(first, last)| self.span(first, last).within(span)).take(MAX_LISTED).collect();
         writes.went_on.sort_by_key(|span| span.from);
         writes
     }
@@ -165,7 +165,7 @@ impl Seen<'_> {
         (before, bins)
     }
 
-    /// Each Redis as it was seen; where nobody looked at them, as far as clients met them.
+    /// The states of each Redis, from polls or else from the writes of the clients.
     fn servers(&self) -> Vec<Server> {
         match self.observed {
             Some(observed) => self.observed_servers(observed),
@@ -210,8 +210,8 @@ impl Seen<'_> {
         spans.into_iter().enumerate().map(server).collect()
     }
 
-    /// What the first Sentinel said that a master is down, that enough of them think so, or that there is another.
-    fn told_by_sentinels(&self) -> Vec<Event> {
+    /// The first `+sdown`, `+odown` and `+switch-master` for each master.
+    fn sentinel_events(&self) -> Vec<Event> {
         let mut known = BTreeSet::new();
         let published = self.observed.into_iter().flat_map(|observed| &observed.published);
         published
@@ -236,7 +236,7 @@ impl Seen<'_> {
     }
 }
 
-/// The first time after the fault that each server began to take writes. What an observed one did at the first look it may have done before.
+/// When each server began to accept writes after the fault. Its state at the first poll does not count.
 fn began_to_write(servers: &[Server], broken: Duration, observed: bool) -> impl Iterator<Item = Event> {
     servers.iter().filter_map(move |server| {
         let later = |stood: &&Stood| stood.state == State::Writable && stood.span.from > broken;
@@ -337,8 +337,8 @@ mod tests {
         assert_eq!((sum(&writes.refused), sum(&writes.lost), sum(&writes.unknown), writes.compared), (50, 10, 0, true));
         assert!(writes.acknowledged_before > 0, "what was written long before is counted and not drawn: {writes:?}");
         assert_eq!(history.servers.iter().map(|server| server.name.as_str()).collect::<Vec<_>>(), ["Redis, process 1", "Redis, process 2"]);
-        let told: Vec<(EventKind, Duration)> = history.events.iter().map(|event| (event.kind, event.at)).collect();
-        assert_eq!(told, [(EventKind::Fault, ms(1990)), (EventKind::Writable, ms(2500))]);
+        let events: Vec<(EventKind, Duration)> = history.events.iter().map(|event| (event.kind, event.at)).collect();
+        assert_eq!(events, [(EventKind::Fault, ms(1990)), (EventKind::Writable, ms(2500))]);
     }
 
     #[test]
@@ -397,7 +397,7 @@ mod tests {
         assert_eq!(history.servers.len(), 2, "Sentinels are no Redis: {:?}", history.servers);
         assert_eq!(stood(&history.servers[0])[1], (State::Silent, 1000), "silent from its last answer on");
         assert_eq!(stood(&history.servers[1])[1..], [(State::Unlinked, 1050), (State::Writable, 2450)]);
-        let told: Vec<&str> = history.events.iter().map(|event| event.what.as_str()).collect();
+        let events: Vec<&str> = history.events.iter().map(|event| event.what.as_str()).collect();
         let expected = [
             "redis-0 is killed",
             "the Sentinel of redis-1 counts redis-0 as down",
@@ -405,7 +405,7 @@ mod tests {
             "the Sentinel of redis-1 names redis-1 as master",
             "redis-1 takes writes",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(events, expected);
     }
 
     #[test]

@@ -43,7 +43,7 @@ impl Instance {
 impl World {
     /// The run for the applied manifests, started at the first call. Fails if no master accepts writes by then.
     pub(in crate::steps) async fn run(&mut self) -> Step<Rc<Run>> {
-        let Some(mut run) = self.trial.run.clone() else {
+        let Some(mut run) = self.engine.run.clone() else {
             let limit = if self.stage.case.tests_one_redis() { None } else { Some(self.stage.start_limit()?) };
             return Box::pin(self.start(limit)).await;
         };
@@ -54,13 +54,13 @@ impl World {
         } else {
             (if is_current { None } else { Some(self.plan()?) }, Some(self.client().await?))
         };
-        self.trial.run = None;
+        self.engine.run = None;
         // Within a step that holds the run, nothing changes it.
         let reloaded = match Rc::get_mut(&mut run) {
             Some(run) => run.reload(plan, client).await,
             None => Ok(()),
         };
-        self.trial.run = Some(Rc::clone(&run));
+        self.engine.run = Some(Rc::clone(&run));
         Ok(reloaded.map(|()| run)?)
     }
 
@@ -86,13 +86,13 @@ impl World {
             let before = run.observation.borrow().before.clone();
             return Err(self.unhealthy(&run, &run.readiness(), before).await);
         }
-        Ok(Rc::clone(self.trial.run.insert(run)))
+        Ok(Rc::clone(self.engine.run.insert(run)))
     }
 
     /// Waits until every Redis pod is ready and Redis answers through its Service; by default for as long as the manifests allow.
     pub(in crate::steps) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
         let (began, limit) = (Instant::now(), limit.map_or_else(|| self.stage.start_limit(), Ok)?);
-        let run = if self.trial.run.is_some() { self.run().await? } else { Box::pin(self.start(Some(limit))).await? };
+        let run = if self.engine.run.is_some() { self.run().await? } else { Box::pin(self.start(Some(limit))).await? };
         let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;
         if !settling.problems.is_empty() {
             return Err(self.unhealthy(&run, &run.readiness(), settling).await);
@@ -110,7 +110,7 @@ impl World {
         for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
             let workload = &run.deployment.server(member)?.role.id.workload;
             if let Some(without) = member.blocked_sidecar.as_ref().and_then(|name| run.plan.applied.left_out(workload, name)) {
-                return Err(obstacles::nothing_stands_for(without, &without.container));
+                return Err(obstacles::missing_image(without, &without.container));
             }
         }
         self.explain_crashes(run).await?.map_or(Ok(()), Err)

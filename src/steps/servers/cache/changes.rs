@@ -27,7 +27,7 @@ async fn seen(services: &[Service]) -> Step<Vec<Seen>> {
     try_join_all(services.iter().map(|service| service.get("/watch"))).await
 }
 
-/// Makes the cache clients change and read values in the background. Later phrases check how soon each change is seen.
+/// Makes the cache clients change and read values in the background. Later steps check how soon each change is seen.
 #[given("things change while every client reads them")]
 async fn things_change(world: &mut World) -> Step {
     let services = world.services().await?;
@@ -43,7 +43,7 @@ async fn things_change(world: &mut World) -> Step {
 async fn every_client_reads_again(world: &mut World) -> Step {
     let services = world.services().await?;
     let before = seen(&services).await?;
-    Until::within(world.stage.patience())
+    Until::within(world.stage.default_timeout())
         .every(Duration::from_millis(100))
         .met::<_, Failure, _>("every client to have an answer from the cache", || async {
             let now = seen(&services).await?;
@@ -67,7 +67,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     latencies.sort_unstable();
     let (reads, hits) = all.iter().fold((0, 0), |(reads, hits), seen| (reads + seen.reads, hits + seen.hits));
     let Some(&longest) = latencies.last() else { return Err(Failure::broken("nothing has changed")) };
-    // Whoever never asks Redis sees every change at once.
+    // A client that never asks Redis sees every change at once.
     if let Some((service, _)) = services.iter().zip(&all).find(|(_, seen)| seen.hits == 0) {
         return Err(Failure::violated(format!("{service} had no answer from the cache")));
     }

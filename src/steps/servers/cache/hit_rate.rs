@@ -1,6 +1,6 @@
 //! How much of what clients ask for is in the cache while more is asked for than it can hold.
 
-use super::{Service, Way};
+use super::{Service, Status};
 use crate::{
     steps::{Failure, Step, World, redis::memory::figure},
     traffic::Limits,
@@ -56,12 +56,12 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
     if filled.not > 0 {
         return Err(Failure::broken(format!("Redis did not take {} of {} writes", filled.not, filled.resources)));
     }
-    let ways = || try_join_all(services.iter().map(|service| service.get::<Way>("/redis")));
+    let statuses = || try_join_all(services.iter().map(|service| service.get::<Status>("/redis")));
     let endpoint = world.endpoint(0).await?;
-    let (before, connected) = (figure(world, &endpoint, "evicted_keys").await?, ways().await?);
+    let (before, connected) = (figure(world, &endpoint, "evicted_keys").await?, statuses().await?);
     let tally = share(&services, "/workload/ask").await?;
     if let Some((service, _)) =
-        services.iter().zip(connected.iter().zip(ways().await?)).find(|(_, (before, now))| before.attempts != now.attempts)
+        services.iter().zip(connected.iter().zip(statuses().await?)).find(|(_, (before, now))| before.attempts != now.attempts)
     {
         return Err(Failure::broken(format!("{service} lost Redis while it was measured")));
     }

@@ -127,7 +127,7 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
         if let Some(wrong) = wrong {
             return Err(Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key)).pointing_to(place));
         }
-        // Whoever did not put it there gets the same.
+        // Another client gets the same.
         let other = &services[(id + 1) % services.len()];
         let again = other.thing(kind, *id).await?;
         if !again.from_cache || again.text != thing.text {

@@ -1,10 +1,10 @@
-//! Phrases about the clients of the cache; a file a promise that they keep.
+//! Steps about the clients of the cache, one file for each guarantee.
 
 mod changes;
 mod hit_rate;
 mod kept;
-mod patience;
 mod statistics;
+mod timeouts;
 
 use crate::{
     fault::key_of,
@@ -41,9 +41,9 @@ impl fmt::Display for Service {
     }
 }
 
-/// What a client says of its way to Redis.
+/// The status of a client's connection to Redis.
 #[derive(Debug, Deserialize)]
-struct Way {
+struct Status {
     /// Whether its answers come from there.
     is_used: bool,
     /// How often it has tried to connect.
@@ -91,11 +91,11 @@ impl Service {
     }
 
     /// Waits until the state of its connection to Redis meets the condition.
-    async fn wait_until(&self, timeout: Duration, what: &str, condition: impl Fn(&Way) -> bool) -> Step<Way> {
+    async fn wait_until(&self, timeout: Duration, what: &str, condition: impl Fn(&Status) -> bool) -> Step<Status> {
         let poll = || async {
-            Ok(match self.ask::<Way>("GET", "/redis", Limits::PATIENT).await? {
-                Ok(way) if condition(&way) => Look::Ready(way),
-                Ok(way) => Look::NotYet(format!("{} attempts to connect; {}", way.attempts, way.reason.unwrap_or_default())),
+            Ok(match self.ask::<Status>("GET", "/redis", Limits::PATIENT).await? {
+                Ok(status) if condition(&status) => Look::Ready(status),
+                Ok(status) => Look::NotYet(format!("{} attempts to connect; {}", status.attempts, status.reason.unwrap_or_default())),
                 Err(reason) => Look::NotYet(reason),
             })
         };
@@ -124,7 +124,7 @@ fn has_not_ended(pod: &Value) -> Step {
 }
 
 impl Stage {
-    /// The containers that use the cache, by what they are told of it.
+    /// The containers that are configured to use the cache.
     fn containers_of_services(&mut self) -> Step<Vec<ContainerId>> {
         let namespace = self.redis()?.workload.namespace;
         let clients = self.roles()?.clients.clone();
@@ -185,7 +185,7 @@ impl World {
 #[then("every client uses the cache")]
 async fn every_client_uses_the_cache(world: &mut World) -> Step {
     for service in world.services().await? {
-        service.wait_until(world.stage.patience(), "use Redis", |way| way.is_used).await?;
+        service.wait_until(world.stage.default_timeout(), "use Redis", |status| status.is_used).await?;
     }
     Ok(())
 }

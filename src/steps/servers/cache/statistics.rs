@@ -17,7 +17,7 @@ const PUBLISHED: &str = "aikernel_cache_published_timestamp_seconds";
 /// Two busy cores may hold a client up.
 const SLACK: f64 = 2.0;
 
-/// One look at what a client shows.
+/// One scrape of a client.
 struct Scrape(Vec<Sample>);
 
 impl Scrape {

@@ -3,7 +3,7 @@
 use super::{
     Server,
     answer::{contains, interpret, is_outage_warning},
-    behind::{Values, marker},
+    backend::{Values, marker},
     restarted::unknown_environment,
     tools::{Invocation, Purpose},
 };
@@ -22,7 +22,7 @@ impl World {
     /// Calls a tool once. Only the attempt to open a session is repeated.
     pub(super) async fn invoke(&mut self, server: &Server, invocation: &Invocation, values: &Values) -> Step<Called> {
         let (client, tool) = (self.client().await?, &invocation.tool);
-        let answer = Until::within(self.stage.patience()).met::<_, Failure, _>(format!("{server} to answer {tool}"), || async {
+        let answer = Until::within(self.stage.default_timeout()).met::<_, Failure, _>(format!("{server} to answer {tool}"), || async {
             Ok(match client.call_tool_at(&server.endpoint, tool, values.fill(&invocation.arguments).into()).await? {
                 Called::Unreached(reason) => Look::NotYet(reason),
                 answer => Look::Ready(interpret(answer)),
@@ -120,7 +120,7 @@ async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> S
     Ok(())
 }
 
-/// Posts the text below the phrase to the server, without the headers that MCP clients send.
+/// Posts the text below the step to the server, without the headers that MCP clients send.
 #[when(expr = "the {string} server gets this request, as JSON and with no other header")]
 async fn the_server_gets_this_request(world: &mut World, step: &gherkin::Step, server: String) -> Step {
     let body = step.docstring.clone().ok_or_else(|| Failure::broken("the step needs a request"))?;

@@ -1,19 +1,19 @@
 //! Steps about the tenants of any MCP server. They judge by what can be observed: keys in Redis, and calls that work.
 
 mod answer;
-mod behind;
+mod backend;
 mod calls;
-mod kept;
+mod environment;
 mod registered;
 mod restarted;
 mod server;
-mod told;
+mod stored;
 mod tools;
 
 use crate::{manifest::ObjectKey, target::ContainerRef, traffic::Called};
 use serde_json::Value;
 use server::Server;
-pub(in crate::steps) use server::nobody_on;
+pub(in crate::steps) use server::missing_server;
 use std::collections::BTreeMap;
 
 /// A server's name and a tenant's id.

@@ -3,7 +3,7 @@
 use super::{
     Attempt, Server, Tenant,
     answer::{Expected, contains, interpret, warns},
-    behind::Values,
+    backend::Values,
     calls::the_server_knows_no_tenant,
     tools::{Invocation, Purpose},
 };

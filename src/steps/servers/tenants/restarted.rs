@@ -3,8 +3,8 @@
 use super::{
     Server,
     answer::{as_text, scalars},
+    environment::containers,
     server::needs_config,
-    told::containers,
     tools::Purpose,
 };
 use crate::{
@@ -140,7 +140,7 @@ async fn redis_is_away(world: &mut World) -> Step {
         let pods = pods_of(target, &redis.workload).await?;
         Ok(if pods.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{} pods", pods.len())) })
     };
-    world.stage.watch(world.stage.grace()? + world.stage.patience(), "no pod of Redis".into(), is_gone).await
+    world.stage.watch(world.stage.grace()? + world.stage.default_timeout(), "no pod of Redis".into(), is_gone).await
 }
 
 /// Scales Redis back to one replica and waits until it is ready.

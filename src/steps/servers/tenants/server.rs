@@ -2,7 +2,7 @@
 
 use super::{
     TenantKey,
-    behind::{PASSWORD, Values},
+    backend::{PASSWORD, Values},
     tools::{Invocation, Purpose, Undiscovered, discover},
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
         Failure, Step, World,
         stage::{
             Stage,
-            live::{container_in, is_ending},
+            live::{container_in, is_terminating},
             servers::{SERVERS, Server as Configured, services},
         },
     },
@@ -90,7 +90,7 @@ pub(super) fn needs_config(problem: &str, sections: &[(&Server, Vec<String>)]) -
 }
 
 /// No Service has the port that the documents give a server. That is a violation only if the server is in the manifests.
-pub(in crate::steps) fn nobody_on(set: &ManifestSet, port: u64) -> Failure {
+pub(in crate::steps) fn missing_server(set: &ManifestSet, port: u64) -> Failure {
     let name = SERVERS.iter().find(|(_, known, _)| *known == port).map_or("calculator", |(name, ..)| *name);
     match set.workloads().find(|workload| workload.object.name() == format!("mcp-{name}-server")) {
         Some(server) => {
@@ -115,7 +115,7 @@ impl Stage {
         let found =
             all.iter().filter(|server| has_name(server) || has_port(server)).max_by_key(|server| (has_name(server), has_port(server)));
         let missing =
-            || port.map_or_else(|| Failure::violated(format!("the manifests have no server {name}")), |port| nobody_on(&set, port));
+            || port.map_or_else(|| Failure::violated(format!("the manifests have no server {name}")), |port| missing_server(&set, port));
         let found = found.ok_or_else(missing)?;
         let (key, workload) = (found.workload.key(), Workload::of(&found.workload).ok_or_else(missing)?);
         let port = port.filter(|_| has_port(found)).unwrap_or(found.ports[0]);
@@ -212,7 +212,7 @@ impl Stage {
         // Docker sends requests to an unhealthy container too.
         let is_compose = self.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
         let is_ready = |pod: &Value| holds(pod, "Ready") || is_compose && pod["status"]["phase"] == "Running";
-        let is_new = |pod: &Value| !is_ending(pod) && replaced != Some(&pod["metadata"]["uid"]);
+        let is_new = |pod: &Value| !is_terminating(pod) && replaced != Some(&pod["metadata"]["uid"]);
         let is_done = |pods: &[Value], _| Ok(matches!(pods, [pod] if is_ready(pod) && is_new(pod)));
         Ok(self.await_pods(&server.workload, is_done).await?.remove(0))
     }
@@ -274,7 +274,7 @@ impl World {
     /// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner error is a rejection.
     async fn list_tools(&mut self, server: &Server) -> Step<Result<Vec<Tool>, (u16, String)>> {
         let client = self.client().await?;
-        let wait = Until::within(self.stage.patience()).every(Duration::from_millis(100));
+        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(100));
         let answer = wait.met::<_, Failure, _>(format!("{server} to answer"), || async {
             Ok(match client.list_tools(&server.endpoint).await? {
                 Listed::Tools(tools) => Look::Ready(Ok(tools)),

@@ -1,6 +1,6 @@
 //! Finds a server's tools and their arguments in its answer to `tools/list`. It calls nothing.
 
-use super::behind::port;
+use super::backend::port;
 use crate::{
     config::mcp::{ServerKind, ToolConfig},
     manifest::words,

@@ -1,6 +1,6 @@
-//! How clients bear a Redis that is not there, or does not answer.
+//! Steps about clients whose Redis is missing or does not answer.
 
-use super::{Service, Way, has_not_ended};
+use super::{Service, Status, has_not_ended};
 use crate::{
     steps::{Failure, Step, World},
     survival::run::{FaultKind, Run},
@@ -34,11 +34,11 @@ async fn each_answers_without_it(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
     let (services, target) = (world.services().await?, world.stage.target().await?);
     for service in services {
-        let way = service.wait_until(world.stage.patience(), "go on without Redis", |way| way.gave_up_after > 0).await;
+        let status = service.wait_until(world.stage.default_timeout(), "go on without Redis", |status| status.gave_up_after > 0).await;
         target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(|failure| failure.pointing_to(place.clone()))?;
-        let way = way.map_err(|failure| failure.pointing_to(place.clone()))?;
-        if way.gave_up_after != attempts {
-            return Err(Failure::violated(format!("{service} went on after {} attempts", way.gave_up_after)).pointing_to(place));
+        let status = status.map_err(|failure| failure.pointing_to(place.clone()))?;
+        if status.gave_up_after != attempts {
+            return Err(Failure::violated(format!("{service} went on after {} attempts", status.gave_up_after)).pointing_to(place));
         }
         let thing = service.thing("resource", 0).await?;
         if thing.from_cache || thing.text.is_empty() {
@@ -83,7 +83,7 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
 
 /// How long a client that has a connection waits for an answer, and then for another connection.
 async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
-    let before: Way = service.get("/redis").await?;
+    let before: Status = service.get("/redis").await?;
     if !before.is_used {
         return Err(Failure::broken(format!("{service} has no connection on which it could wait")));
     }
@@ -92,7 +92,7 @@ async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
         return Err(Failure::broken(format!("{service} has an answer from a frozen Redis")));
     }
     let limit = Duration::from_millis(wanted) * 2 + SLACK;
-    let has_failed = |way: &Way| way.last_failure_ms.is_some() && way.attempts > before.attempts;
-    let way = service.wait_until(limit, "give up an attempt to connect", has_failed).await?;
-    Ok((thing.took_ms, way.last_failure_ms.unwrap_or_default()))
+    let has_failed = |status: &Status| status.last_failure_ms.is_some() && status.attempts > before.attempts;
+    let status = service.wait_until(limit, "give up an attempt to connect", has_failed).await?;
+    Ok((thing.took_ms, status.last_failure_ms.unwrap_or_default()))
 }

@@ -1,4 +1,4 @@
-//! What is told of a program that does not start: its last words, and the line of the manifests that they speak of.
+//! Explains a container that does not start, with the end of its log and the line of the manifests that it quotes.
 
 use crate::{
     fault::key_of,
@@ -11,18 +11,18 @@ use crate::{
         Failure, Step,
         stage::{
             Stage,
-            live::{container_in, is_ending, pods_of},
+            live::{container_in, is_terminating, pods_of},
         },
     },
-    target::{Capability, ContainerRef, Obstacle, RESTARTS, Target, hopeless},
+    target::{Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle},
     verdict::Cause,
     wait::{Look, Until, watched},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
-/// How many lines of a container's last words are told.
-const LAST_WORDS: usize = 6;
+/// How many lines of a log are reported.
+const LOG_LINES: usize = 6;
 /// Longer than any wait beside which programs are watched.
 const ALL_THE_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// An init container that misses the same tool this often is taken to wait for it in a loop.
@@ -35,8 +35,9 @@ impl Stage {
         let missing_tool = self.missing_tool(workloads.iter().cloned().collect()).await?;
         let poll = || async {
             for workload in workloads.iter().filter_map(|key| set.get(key).and_then(Workload::of)) {
-                for pod in pods_of(target.as_ref(), &workload.object.key()).await?.iter().filter(|pod| !is_ending(pod)) {
-                    if let Some(obstacle) = workload.containers().find_map(|container| hopeless(pod, container.name(), RESTARTS)) {
+                for pod in pods_of(target.as_ref(), &workload.object.key()).await?.iter().filter(|pod| !is_terminating(pod)) {
+                    if let Some(obstacle) = workload.containers().find_map(|container| permanent_obstacle(pod, container.name(), RESTARTS))
+                    {
                         return Ok(Look::Ready((workload.object, key_of(pod).name, obstacle)));
                     }
                 }
@@ -63,7 +64,7 @@ impl Stage {
         // Progress shows the wait beside which this one runs.
         Ok(watched(drop, async move {
             let started = std::cell::RefCell::new(BTreeSet::new());
-            let look = || async {
+            let poll = || async {
                 for object in workloads.iter().filter_map(|workload| set.get(workload)) {
                     for container in starting_containers(target.as_ref(), &object.key(), &roles).await? {
                         let Some(image) = image_of(object, &container.container).filter(|image| !pulled.contains(image)) else { continue };
@@ -84,11 +85,11 @@ impl Stage {
                 }
                 Ok(Look::NotYet("no tool is missing".into()))
             };
-            Until::within(ALL_THE_TIME).every(Duration::from_secs(2)).met("an init container that lacks a tool", look).await
+            Until::within(ALL_THE_TIME).every(Duration::from_secs(2)).met("an init container that lacks a tool", poll).await
         }))
     }
 
-    /// What is told of a program whose pod is of this object.
+    /// The failure for a container of this workload that does not start.
     pub(in crate::steps) async fn not_started(&mut self, object: &Object, pod: &str, obstacle: &Obstacle) -> Failure {
         let workload = object.key();
         let (what, config) = match self.program(&workload, obstacle.ending.as_deref()) {
@@ -117,7 +118,7 @@ impl Stage {
         }
         let container_place = container_place(object, ending);
         cause.last_words =
-            self.last_words(&ContainerRef { namespace: workload.namespace, pod: pod.to_owned(), container: ending.clone() }).await;
+            self.log_tail(&ContainerRef { namespace: workload.namespace, pod: pod.to_owned(), container: ending.clone() }).await;
         let image = image_of(object, ending).unwrap_or_default();
         let is_missing =
             |words: &str| ["executable file not found", "no such file or directory"].iter().any(|missing| words.contains(missing));
@@ -137,9 +138,9 @@ impl Stage {
         }
         let quoted = config.and_then(|config| place_of_directive(&config, &cause.last_words));
         let place = quoted.or(container_place).unwrap_or_else(|| object.place.clone());
-        let said =
+        let log =
             if cause.last_words.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", cause.last_words.join(" / ")) };
-        let failure = Failure::violated(format!("{}, at {place}; {said}", cause.text)).standing_at([place]).caused_by(cause);
+        let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text)).standing_at([place]).caused_by(cause);
         self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt))
     }
 
@@ -163,7 +164,7 @@ impl Stage {
     }
 
     /// The end of what a container wrote, without its times; nothing where it wrote nothing.
-    async fn last_words(&mut self, container: &ContainerRef) -> Vec<String> {
+    async fn log_tail(&mut self, container: &ContainerRef) -> Vec<String> {
         let Ok(target) = self.target().await else { return Vec::new() };
         for previous in [false, true] {
             let Ok(log) = target.logs(container, previous).await else { continue };
@@ -199,7 +200,7 @@ fn repeated_miss(log: &str) -> Option<&str> {
     log.lines().rfind(|line| misses_a_tool(line)).filter(|last| log.lines().filter(|line| line == last).count() >= REPEATS)
 }
 
-/// The lines that tell why a program ended: from the error on, if Redis names one, else the last ones.
+/// The lines that show why a program exited: from the error on, if Redis names one, or else the last ones.
 fn end_of(log: &str) -> Vec<String> {
     let mut lines: Vec<&str> = log.lines().map(without_time).filter(|line| !line.is_empty()).collect();
     // A Go program, such as the exporter, prints its whole help after the wrong flag.
@@ -207,8 +208,8 @@ fn end_of(log: &str) -> Vec<String> {
         lines.truncate(help);
     }
     let error = lines.iter().rposition(|line| line.starts_with("*** FATAL"));
-    let last = lines.len().saturating_sub(LAST_WORDS);
-    lines[error.unwrap_or(last)..].iter().take(LAST_WORDS).map(|line| (*line).to_owned()).collect()
+    let last = lines.len().saturating_sub(LOG_LINES);
+    lines[error.unwrap_or(last)..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
 }
 
 /// The message of a line of Redis' log, `1:X 21 Dec 2026 07:36:00.123 # the message`: two that end for the same reason say the same.
@@ -322,7 +323,7 @@ spec:
             let log: String = (0..6).map(|digit| PARTS[number / PARTS.len().pow(digit) % PARTS.len()]).collect();
             let log = log.repeat(3);
             let end = end_of(&log);
-            assert!(end.len() <= LAST_WORDS && end.iter().all(|line| log.contains(line.as_str())), "{log:?}: {end:?}");
+            assert!(end.len() <= LOG_LINES && end.iter().all(|line| log.contains(line.as_str())), "{log:?}: {end:?}");
             assert_eq!(end.is_empty(), log.lines().all(|line| without_time(line).is_empty()), "{log:?}");
         }
     }

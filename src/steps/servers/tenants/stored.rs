@@ -3,7 +3,7 @@
 use super::{
     Server, Tenant,
     answer::{Expected, as_text, contains, difference},
-    behind::DEFAULT_TEXT,
+    backend::DEFAULT_TEXT,
     tools::Purpose,
 };
 use crate::{
