@@ -210,7 +210,7 @@ mod tests {
     fn the_mode_of_a_mounted_key_is_found(#[case] mut volume: serde_json::Value, #[case] expected: &[u64]) {
         volume["name"] = json!("v");
         let pod = json!({ "kind": "Pod", "spec": { "initContainers": [{ "volumeMounts": [{ "name": "v" }] }], "volumes": [volume] } });
-        let pod = crate::manifest::Object::made(pod, Place::default());
+        let pod = crate::manifest::Object::made(pod, crate::manifest::Place::default());
         let modes = mounted_modes(&Workload::of(&pod).expect("a pod"), "s", "k");
         assert_eq!(modes.iter().map(|(mode, _)| *mode).collect::<Vec<_>>(), expected);
     }
