@@ -286,7 +286,8 @@ pub(crate) struct Crash {
 impl Observation {
     /// The deployment when this fault began.
     pub(crate) fn view_before(&self, fault: &Fault) -> Option<&View> {
-        self.views.iter().rfind(|view| view.at_ms <= fault.at_ms)
+        // A poll that begins in the millisecond of the fault may already see its effect.
+        self.views.iter().rfind(|view| view.at_ms < fault.at_ms).or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
     }
 
     /// After several events, a loss is judged by one that the manifests do not promise to survive, if there is one.
