@@ -229,6 +229,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-15",
         what: "replicas: 2",
         change: Change::Objects(|all| set(redis_workload(all), "/spec/replicas", json!(2))),
-        killer: Killer { step: "one single Redis answered at any time", message: "2 Redis" },
+        killer: Killer { step: "one single Redis answered at any time", message: "several Redis answered" },
     },
 ];

@@ -76,7 +76,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P4",
         what: "--protected-mode yes, without a password",
         change: Change::Objects(|all| more_options(all, &["--protected-mode", "yes"])),
-        killer: Killer { step: "Redis is ready within", message: "serves no other pod" },
+        killer: Killer { step: "Redis is ready within", message: "is in protected mode" },
     },
     Mutant {
         name: "service-leads-past-redis",

@@ -140,8 +140,8 @@ impl Document {
                     return Err(SpecError::Form { place: place(scenario.position), problem });
                 }
             }
-            if let Some(vague) = rule.scenarios.iter().find(|scenario| scenario.steps.iter().all(|step| step.ty != gherkin::StepType::Then))
-            {
+            let is_check = |step: &gherkin::Step| step.ty == gherkin::StepType::Then && step.value != "the rest is only recommended";
+            if let Some(vague) = rule.scenarios.iter().find(|scenario| !scenario.steps.iter().any(is_check)) {
                 let problem = format!("the scenario {:?} has no Then: whatever happens, it would pass", vague.name);
                 return Err(SpecError::Form { place: place(vague.position), problem });
             }

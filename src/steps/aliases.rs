@@ -6,12 +6,12 @@ use crate::{
         data::{self, CACHE},
         faults,
         redis::redis_runs,
-        words::{self, Duration},
+        words,
     },
     survival::run::{Data, FaultKind, Victim},
 };
 use cucumber::{given, then, when};
-use std::time::{self, Instant};
+use std::time::{Duration, Instant};
 
 /// Same as `Redis runs`.
 #[given("Redis runs from the manifests")]
@@ -161,31 +161,33 @@ async fn every_link_is_open_again(world: &mut World) -> Step {
 /// Same as `the fault lasts for 10 seconds`.
 #[when(expr = "that lasts for {int} seconds more")]
 async fn that_lasts(world: &mut World, seconds: u64) -> Step {
-    faults::the_fault_lasts(world, Duration(time::Duration::from_secs(seconds))).await
+    Ok(world.run().await?.pass(Duration::from_secs(seconds)).await?)
 }
 
 /// Same as `Redis is ready within 60 seconds`.
 #[then(expr = "Redis is ready again within {int} seconds")]
 async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
-    world.is_ready_within(time::Duration::from_secs(seconds), "the document").await
+    world.is_ready_within(Duration::from_secs(seconds), "the document").await
 }
 
 /// Same as `Redis is ready within 60 seconds`, with a limit that follows from its probes and grace period.
 #[then("Redis serves again within the time that its manifests give")]
 async fn redis_serves_again(world: &mut World) -> Step {
     // The kubelet waits 10 s before it restarts a container that has crashed before.
-    let limit = world.stage.start_limit()? + world.stage.grace()? + time::Duration::from_secs(10);
+    let limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
     world.is_ready_within(limit, "the probes and grace period of its manifests").await
 }
 
 /// Same as `no acknowledged writes are lost`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
-    data::writes_are_lost(world, words::Amount(false)).await
+    let (_, comparison) = world.comparison().await?;
+    data::none_is_lost(world, &comparison).await
 }
 
 /// Same as `all acknowledged writes are lost`.
 #[then("every acknowledged write is lost")]
 async fn every_write_is_lost(world: &mut World) -> Step {
-    data::writes_are_lost(world, words::Amount(true)).await
+    let (ledger, comparison) = world.comparison().await?;
+    data::all_are_lost(world, &ledger, &comparison, u64::MAX)
 }

@@ -4,10 +4,13 @@ use crate::{
     manifest::Index,
     rules,
     steps::{Failure, Step, World, application::names},
-    traffic::Answer,
+    traffic::{Answer, was_not_sent},
     verdict::finding::Finding,
 };
-use cucumber::{given, then};
+use cucumber::{
+    gherkin::{self, StepType},
+    given, then,
+};
 use serde_json::Value;
 
 /// Compares a field of the manifests, such as `/spec/replicas` of `StatefulSet/redis`, with this text or JSON value.
@@ -42,9 +45,24 @@ fn plain(value: &Value) -> String {
 /// Sends a command to the master. A list is compared with spaces between its items, and an error by its first word, such as `NOPERM`.
 #[given(expr = "Redis answers {string} with {string}")]
 #[then(expr = "Redis answers {string} with {string}")]
-async fn redis_answers(world: &mut World, command: String, expected: String) -> Step {
-    let words = shlex::split(&command).filter(|words| !words.is_empty());
+async fn redis_answers(world: &mut World, step: &gherkin::Step, command: String, expected: String) -> Step {
+    let doubt = (step.ty == StepType::Given).then(|| "the scenario cannot be set up".to_owned());
+    compare_answer(world, &command, &expected).await.map_err(|failure| failure.unless(doubt))
+}
+
+async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Step {
+    let words = shlex::split(command).filter(|words| !words.is_empty());
     let words = words.ok_or_else(|| Failure::broken(format!("{command:?} is no command; close its quotes")))?;
+    if ["AUTH", "HELLO", "MULTI", "SELECT", "WATCH"].contains(&words[0].to_uppercase().as_str()) {
+        return Err(Failure::broken(format!(
+            "{} would not last until the next step; use: When the command \"…\" is run in the workload \"…\"",
+            words[0]
+        )));
+    }
+    let run = world.run().await?;
+    if run.has_faults() && !run.has_lasting_fault() {
+        run.await_masters(None).await?;
+    }
     let (words, mut endpoint) = (words.iter().map(String::as_str).collect::<Vec<_>>(), world.endpoint(0).await?);
     let mut answer = world.reply(&endpoint, &words).await?.answer;
     if let Answer::Refused(error) = &answer
@@ -55,9 +73,9 @@ async fn redis_answers(world: &mut World, command: String, expected: String) -> 
     }
     let seen = match answer {
         Answer::Value(value) => plain(&value.to_json()),
-        Answer::Refused(error) if error.split(' ').next() == Some(&expected) => return Ok(()),
-        Answer::Refused(error) => error,
-        Answer::Unknown(why) => return Err(Failure::violated(format!("{} gets no answer: {why}", words[0]))),
+        Answer::Refused(error) if error.split(' ').next() == Some(expected) => return Ok(()),
+        Answer::Refused(error) if !was_not_sent(&error) => error,
+        Answer::Refused(why) | Answer::Unknown(why) => return Err(Failure::violated(format!("{} gets no answer: {why}", words[0]))),
     };
     if seen == expected {
         return Ok(());
@@ -69,7 +87,7 @@ async fn redis_answers(world: &mut World, command: String, expected: String) -> 
     Err(Failure::violated(format!("Redis answers {seen:?} and not {expected:?}")).pointing_to(place))
 }
 
-/// Fails if this rule, such as `exposed-without-password`, finds its cause in the manifests or in what the faults so far have shown.
+/// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults so far. It heals those that last.
 #[then(expr = "there is no finding {string}")]
 async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     if !rules::ids().contains(&id.as_str()) {
@@ -78,7 +96,8 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     world.stage.redis()?;
     let mut findings: Vec<Finding> = rules::check(&Index::of(&set), &roles);
-    let has_fault = world.engine.run.as_ref().is_some_and(|run| run.observation.borrow().event.is_some());
+    let has_fault =
+        world.engine.run.as_ref().is_some_and(|run| run.observation.borrow().event.is_some() && run.ledger(true).acknowledged() > 0);
     if has_fault {
         findings.splice(..0, world.observed_findings().await?);
     }
@@ -86,6 +105,6 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     match findings.first() {
         Some(finding) => Err(Failure::violated(&finding.text).with_findings(findings)),
         None if has_fault || rules::needs_no_run(&id) => Ok(()),
-        None => Err(Failure::skipped(format!("only a fault can show {id}; add a When step before this one"))),
+        None => Err(Failure::skipped(format!("only a fault can show {id}; let clients write, and inject one before this step"))),
     }
 }

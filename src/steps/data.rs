@@ -42,6 +42,8 @@ pub(super) struct Data {
     pub(super) cache: crate::steps::servers::cache::Use,
     /// Tenants of MCP servers.
     pub(super) tenants: crate::steps::servers::tenants::Register,
+    /// When the last step that writes had its first writes acknowledged.
+    written_at: Option<Instant>,
     /// When an isolated master began to refuse writes.
     pub(super) refusing_since: Option<Instant>,
     /// Nodes that take no pods for a time.
@@ -122,16 +124,36 @@ impl World {
             let settling = run.await_masters(None).await?;
             self.is_settled(&run, "clients cannot write", settling).await?;
         }
-        Ok(run.write(data).await?)
+        run.write(data).await?;
+        self.data.written_at = Some(Instant::now());
+        Ok(())
     }
 
     pub(super) async fn keep_writing(&mut self, data: run::Data) -> Step {
         let run = self.steady_run().await?;
         run.keep_writing(data).await?;
+        self.data.written_at = Some(Instant::now());
         // The run then connects to the pods, which applications do not.
         let mut before = run.observation.borrow().before.clone();
         before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
         self.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
+    }
+
+    /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
+    pub(super) async fn age_writes(&self, run: &Run) -> Step {
+        let limit = |text: &str| text.strip_prefix("at most ")?.strip_suffix(" of acknowledged writes are lost")?.parse().ok();
+        let allowed = self.stage.case.scenario.steps.iter().filter_map(|step| limit(&step.value)).map(|words::Duration(time)| time).max();
+        let Some((allowed, since)) = allowed.zip(self.data.written_at) else { return Ok(()) };
+        Ok(run.pass((allowed + Duration::from_millis(500)).saturating_sub(since.elapsed())).await?)
+    }
+
+    /// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
+    fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
+        let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
+        self.faults_unix_ns()
+            .pop()
+            .filter(follows)
+            .ok_or_else(|| Failure::broken("no fault follows the writes; add one, such as: When Redis is killed"))
     }
 
     /// Stops the clients and returns their writes.
@@ -233,24 +255,39 @@ async fn tenants_keep_registering(world: &mut World) -> Step {
 
 /// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
-pub(super) async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
-    let (_, comparison) = world.comparison().await?;
-    if if all.0 { comparison.is_lost() } else { comparison.is_whole() } {
-        world.stage.note(comparison.to_string());
-        Ok(())
-    } else if all.0 {
-        let seen = format!("{} acknowledged writes are still there: {comparison}", comparison.acknowledged - comparison.lost);
-        Err(Failure::violated(seen).pointing_to(world.stage.place_of_data()))
-    } else {
-        let run = world.run().await?;
-        Err(world.lost(&run, comparison.to_string()).await)
-    }
+async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
+    let (ledger, comparison) = world.comparison().await?;
+    let fault = world.fault_after_writes(&ledger)?;
+    if all.0 { all_are_lost(world, &ledger, &comparison, fault) } else { none_is_lost(world, &comparison).await }
 }
 
-/// Like the step above, but each fault may lose what clients wrote within this time. Replication and `appendfsync everysec` need that.
+pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
+    if !comparison.is_whole() {
+        let run = world.run().await?;
+        return Err(world.lost(&run, comparison.to_string()).await);
+    }
+    world.stage.note(comparison.to_string());
+    Ok(())
+}
+
+/// Only the writes from before `fault` count.
+pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comparison, fault: u64) -> Step {
+    let written = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault).count();
+    let kept = written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
+    if kept > 0 {
+        return Err(
+            Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}")).pointing_to(world.stage.place_of_data())
+        );
+    }
+    world.stage.note(comparison.to_string());
+    Ok(())
+}
+
+/// Each fault may lose the writes of this time, as replication and `appendfsync everysec` do. It waits until there are older ones.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
-    let ((_, comparison), run) = (world.comparison().await?, world.run().await?);
+    let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
+    world.fault_after_writes(&ledger)?;
     let (earlier, lost_ms) = run.observation.borrow().loss();
     if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
         world.stage.note(comparison.to_string());
@@ -294,7 +331,7 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
     }
     match ledger.servers_at_once().len().max(view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count()) {
         0 | 1 => Ok(()),
-        several => Err(Failure::violated(format!("{several} Redis answered at the same time: {view}"))),
+        _ => Err(Failure::violated(format!("several Redis answered at the same time: {view}"))),
     }
 }
 

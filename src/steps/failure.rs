@@ -269,12 +269,8 @@ impl From<TimedOut> for Failure {
 
 impl From<&ManifestError> for Failure {
     fn from(error: &ManifestError) -> Self {
-        let mut text = error.to_string();
-        let mut cause = std::error::Error::source(error);
-        while let Some(next) = cause {
-            text = format!("{text}: {next}");
-            cause = next.source();
-        }
+        let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+        let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
         // A mistake in the manifests is a violation. A path that cannot be read is not.
         let failure = if error.is_a_finding() { Self::violated(text) } else { Self::broken(text) };
         failure.standing_at([error.place()])

@@ -5,7 +5,7 @@ mod cluster;
 pub(super) mod exposure;
 pub(super) mod kustomization;
 pub(super) mod pods;
-pub(super) mod secrets;
+mod secrets;
 
 use crate::{
     manifest::{ImageRef, ManifestSet, Object, ObjectKey, Quantity, Workload, roles::Volume},

@@ -164,10 +164,6 @@ impl World {
     }
 }
 
-fn minutes(number: u32) -> Duration {
-    Duration::from_secs(60 * u64::from(number))
-}
-
 /// Reads the metrics of every exporter. Each must report `redis_up 1`.
 #[then("each exporter says that its Redis is up")]
 async fn each_redis_is_up(world: &mut World) -> Step {
@@ -312,7 +308,7 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step 
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
     let measure: Measure = measure.parse().map_err(Failure::broken)?;
     let course = Course::to(&world.stage.targets()?, measure, value.into());
-    world.stage.alerts(&course, Expected::Alarm(Course::CHANGE + minutes(within))).await
+    world.stage.alerts(&course, Expected::Alarm(Course::CHANGE + Duration::from_mins(within.into()))).await
 }
 
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or `a replica without its master`.
@@ -320,8 +316,8 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
     let trouble: Trouble = trouble.parse().map_err(Failure::broken)?;
     let course = Course::into_trouble(&world.stage.targets()?, trouble);
-    let due = Course::CHANGE + minutes(after);
+    let due = Course::CHANGE + Duration::from_mins(after.into());
     world.stage.alerts(&course, Expected::Silence(due - Course::STEP)).await?;
     // Prometheus evaluates rules once a minute by default.
-    world.stage.alerts(&course, Expected::Alarm(due + minutes(1))).await
+    world.stage.alerts(&course, Expected::Alarm(due + Duration::from_mins(1))).await
 }

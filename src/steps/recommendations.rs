@@ -4,13 +4,17 @@ use crate::{
     steps::{Failure, Step, World},
     verdict::{Outcome, finding::Finding},
 };
-use cucumber::{given, then};
+use cucumber::{
+    gherkin::{self, StepType},
+    given, then,
+};
 
 /// The warnings of a scenario.
 #[derive(Debug, Default)]
 pub(in crate::steps) struct Recommendations {
     /// The remaining steps are recommendations.
     active: bool,
+    follows_a_check: bool,
     warnings: Vec<Finding>,
 }
 
@@ -32,7 +36,9 @@ impl World {
 
     /// Makes a warning of the failure of a recommended step. Under a mutant it stays a failure, which kills the mutant.
     pub(crate) fn warn_if_recommended(&mut self, failure: Failure) -> Step {
-        if self.recommendations.active && self.stage.case.mutant.is_none() { self.warn(failure) } else { Err(failure) }
+        // A scenario that has checked nothing must not pass because its setup was skipped.
+        let is_excused = failure.is_violation() || self.recommendations.follows_a_check;
+        if self.recommendations.active && is_excused && self.stage.case.mutant.is_none() { self.warn(failure) } else { Err(failure) }
     }
 
     pub(crate) fn warnings(&self) -> Vec<Finding> {
@@ -43,6 +49,9 @@ impl World {
 /// If a later step of the scenario fails, that is a warning and no violation.
 #[given("the rest is only recommended")]
 #[then("the rest is only recommended")]
-fn the_rest_is_recommended(world: &mut World) {
+fn the_rest_is_recommended(world: &mut World, step: &gherkin::Step) {
+    let mut earlier = world.stage.case.scenario.steps.iter().take_while(|other| other.position != step.position);
+    // The built-in guarantees have other scenarios that check them.
+    world.recommendations.follows_a_check = world.stage.case.is_built_in() || earlier.any(|other| other.ty == StepType::Then);
     world.recommendations.active = true;
 }

@@ -148,10 +148,6 @@ async fn data_directory(world: &mut World) -> Step<(String, Vec<String>)> {
     Ok((directory, listed.lines().map(ToOwned::to_owned).collect()))
 }
 
-fn listed(names: &[String]) -> String {
-    if names.is_empty() { "nothing".into() } else { names.join(", ") }
-}
-
 /// A file or folder with this name must exist where the running Redis stores its data, such as `dump.rdb`.
 #[then(expr = "the data directory holds {string}")]
 async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
@@ -159,8 +155,7 @@ async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
     if names.contains(&name) {
         return Ok(());
     }
-    Err(Failure::violated(format!("{directory} holds {} and no {name}", listed(&names)))
-        .pointing_to(world.stage.place_of_setting(&["appendonly"])))
+    Err(Failure::violated(format!("{directory} holds {names:?} and no {name}")).pointing_to(world.stage.place_of_setting(&["appendonly"])))
 }
 
 /// No file or folder with this name may exist where the running Redis stores its data.
@@ -168,7 +163,7 @@ async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
 async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
     let (directory, names) = data_directory(world).await?;
     if names.contains(&name) {
-        return Err(Failure::violated(format!("{directory} holds {}", listed(&names))));
+        return Err(Failure::violated(format!("{directory} holds {}", names.join(", "))));
     }
     Ok(())
 }
@@ -303,11 +298,11 @@ async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
 
 async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
     let client = world.client().await?;
-    match client.command(endpoint, &["PING"]).await? {
-        answer if answer.is_pong() => Ok(()),
-        other => Err(Failure::violated(format!("PING to {}:{} is answered with {other}", endpoint.host, endpoint.port))
-            .pointing_to(world.stage.place_of_service())),
-    }
+    let reply = client.command(endpoint, &["PING"]).await?;
+    let place =
+        world.stage.place_around(|redis| redis.role.server.services.iter().map(|port| port.key.clone()).collect(), "/metadata/name");
+    let failure = Failure::violated(format!("PING to {}:{} is answered with {reply}", endpoint.host, endpoint.port));
+    if reply.is_pong() { Ok(()) } else { Err(failure.pointing_to(place)) }
 }
 
 /// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it must start instead.

@@ -162,7 +162,7 @@ impl fmt::Display for Comparison {
             write!(f, "; {} values that no client wrote", self.phantom)?;
         }
         if self.unknown_kept + self.unknown_lost > 0 {
-            write!(f, "; of {} of unknown fate {} are there", self.unknown_kept + self.unknown_lost, self.unknown_kept)?;
+            write!(f, "; {} writes had no answer, and {} of them are stored", self.unknown_kept + self.unknown_lost, self.unknown_kept)?;
         }
         match self.differences.first() {
             Some(first) => write!(f, "; first: {first}"),

@@ -151,6 +151,15 @@ spec:
 }
 
 #[test]
+fn a_scenario_does_not_pass_by_the_order_of_its_steps() {
+    let probe = "        readinessProbe: {tcpSocket: {port: 6379}, initialDelaySeconds: 3, periodSeconds: 1}\n        args:";
+    let manifests = redis("redis", "save \"\"", &json!({})).replace("        args:", probe);
+    let feature = read("tests/vocabulary/forgetful.feature");
+    let expected: Vec<&str> = feature.lines().filter_map(|line| line.trim().strip_prefix("Rule: ")).collect();
+    Report::of(&feature, ("redis.yaml", manifests), &[]).stands(&expected);
+}
+
+#[test]
 fn a_fault_of_the_start_blocks_a_guarantee_about_a_later_one_and_names_its_line() {
     let manifests = read("fixtures/survival/replica-without-password/redis.yaml");
     let report = Report::of("replicated", ("redis.yaml", manifests.clone()), &["--guarantee", "SET-1"]);

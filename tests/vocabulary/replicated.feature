@@ -12,6 +12,7 @@ Feature: Redis with replicas, in the steps of the vocabulary
       And Redis recovers within 40 seconds
       When the fault is healed
       Then Redis recovers within 60 seconds
+      And the master stays the same for 1 s
       And at most 5 seconds of acknowledged writes are lost
 
   @SET-2

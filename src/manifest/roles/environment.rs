@@ -105,6 +105,13 @@ pub(super) fn keys(object: &Object) -> Vec<String> {
     fields.flat_map(|entries| entries.keys().cloned()).collect()
 }
 
+impl Object {
+    /// The entries of a ConfigMap or Secret that are text: the decoded value and the pointer, by key.
+    pub(crate) fn entries(&self) -> BTreeMap<String, (String, String)> {
+        keys(self).into_iter().filter_map(|key| data(self, &key).map(|entry| (key, entry))).collect()
+    }
+}
+
 /// The text behind a key of a ConfigMap or Secret, decoded, with the pointer to it; `None` where there is none or it is no text.
 pub(super) fn data(object: &Object, key: &str) -> Option<(String, String)> {
     let is_secret = object.kind() == "Secret";

@@ -3,11 +3,7 @@
 use crate::{
     manifest::{Index, ManifestSet, ObjectKey, Workload, json},
     rules::Facts,
-    steps::{
-        Failure, Step, World,
-        manifests::secrets::{entries, key_place},
-        stage::Stage,
-    },
+    steps::{Failure, Step, World, stage::Stage},
     traffic::{Answer, Endpoint, Secret},
 };
 use cucumber::{given, then};
@@ -25,6 +21,7 @@ const PLACEHOLDERS: [&str; 3] = ["changeme", "replaceme", "yourpassword"];
 struct Source {
     secret: ObjectKey,
     key: String,
+    pointer: String,
     value: String,
 }
 
@@ -36,8 +33,8 @@ impl Stage {
         for given in self.passwords_in_pod(&role.server.id)? {
             let Some(secret) = given.source.and_then(|(key, _)| set.get(&key)).filter(|source| source.kind() == "Secret") else { continue };
             // A mounted file may have another name than its key.
-            let own = entries(secret).into_iter().filter(|(_, value)| Some(value.trim()) == given.value.as_deref().map(str::trim));
-            found.extend(own.map(|(key, value)| Source { secret: secret.key(), key, value: value.trim().to_owned() }));
+            let own = secret.entries().into_iter().filter(|(_, (value, _))| Some(value.trim()) == given.value.as_deref().map(str::trim));
+            found.extend(own.map(|(key, (value, pointer))| Source { secret: secret.key(), key, pointer, value: value.trim().to_owned() }));
         }
         // Before Redis runs, `requirepass` may be a placeholder that a script replaces.
         let known = role.password.and_then(|password| password.value);
@@ -94,10 +91,10 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
 /// The password in the manifests must not contain `change me`, `replace me` or `your password`, however they are spelt.
 #[then("the password is no placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> Step {
-    let Source { secret, key, value } = world.stage.password_source()?;
+    let Source { secret, pointer, value, .. } = world.stage.password_source()?;
     let letters: String = value.to_lowercase().matches(char::is_alphabetic).collect();
     match world.stage.written()?.get(&secret).filter(|_| PLACEHOLDERS.iter().any(|words| letters.contains(words))) {
-        Some(object) => Err(Failure::violated_at(key_place(object, &key), format!("{secret} holds a placeholder; generate a password"))),
+        Some(object) => Err(Failure::violated_at(object.place_of(&pointer), format!("{secret} holds a placeholder; generate a password"))),
         None => Ok(()),
     }
 }
@@ -168,7 +165,7 @@ async fn runs_with_a_base64_password(world: &mut World) -> Step {
 /// Replaces the password in every Secret. A configuration file, or the exporter's file of passwords, has it in quotes.
 fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
     for secret in set.objects.iter_mut().filter(|object| object.kind() == "Secret") {
-        for (key, value) in entries(secret) {
+        for (key, (value, _)) in secret.entries() {
             let replaced =
                 if value.trim() == old { new.to_owned() } else { value.replace(&json!(old).to_string(), &json!(new).to_string()) };
             if replaced != value {

@@ -30,6 +30,7 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
     let (workload, _) = names::workload(&set, &name)?;
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
+    world.a_fault_begins(&format!("{name} is restarted"));
     try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder))).await?;
     if workload.object.kind() == "Pod" {
         target.apply(std::slice::from_ref(workload.object)).await?;
@@ -44,6 +45,7 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let (workload, container) = names::workload(&set, &name)?;
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
     let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
+    world.a_fault_begins(&format!("{name} is killed"));
     try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
     replaced(world, &workload, &old, |before, now| restarts(now, container) > restarts(before, container)).await
 }

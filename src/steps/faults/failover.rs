@@ -69,14 +69,16 @@ impl World {
             }
             Ok(Look::NotYet(view.to_string()))
         };
-        let who = if run.view().topology() == Topology::Sentinel { "most Sentinels to name" } else { "a replica to become" };
+        let who =
+            if run.view().topology() == Topology::Sentinel { "most Sentinels to name another master than" } else { "a replica to replace" };
         let left = limit.saturating_sub(began.elapsed());
         let wait = Until::within(if down_after.is_some() { left.max(ELECTION) } else { left }).every(POLL);
-        match wait.met(format!("{who} another master than {}", old.pod), poll).await {
+        match wait.met(format!("{who} {}", old.pod), poll).await {
             Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
                 Err(unless_stalled(&run, Failure::violated(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
             }
             Ok(text) => {
+                self.fault.promoted = Some(run.master().pod);
                 self.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
                 Ok(())
             }
@@ -87,8 +89,12 @@ impl World {
     /// Fails if another Redis is made master within this time.
     async fn master_stays(&mut self, time: Duration) -> Step {
         let run = self.run().await?;
-        let old = run.observation.borrow().faults.last().map_or_else(|| run.master().pod, |fault| fault.master.clone());
+        let at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
+        let old = self.fault.promoted.clone().or(at_fault).unwrap_or_else(|| run.master().pod);
         let (until, before) = (Instant::now() + time, run.observation.borrow().before.view.clone());
+        if before.replicas().next().is_none() {
+            return Err(Failure::skipped("there is no replica that could become master"));
+        }
         // A cluster has other masters for its other slots.
         let is_rival = |member: &Member| member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod);
         let view = loop {
@@ -131,6 +137,11 @@ impl World {
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
     world.recovery_is_due(world.fault_began()?, limit.0, "the document", None);
+    let run = world.run().await?;
+    if run.observation.borrow().faults.last().is_some_and(|fault| old_master(&run).is_ok_and(|old| old.pod != fault.master)) {
+        return Err(Failure::broken("the master had changed before the last fault, which did not hit the new one"));
+    }
+    drop(run);
     world.await_new_master(limit.0, None).await
 }
 
@@ -143,7 +154,7 @@ async fn another_is_master(world: &mut World) -> Step {
     world.await_new_master(limit, Some(down_after)).await
 }
 
-/// Watches for this long. Fails if another Redis becomes master, or a Sentinel names one.
+/// Watches for this long. Fails if the master has changed since the last fault, or since the step above saw the new one.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
     world.master_stays(time.0).await

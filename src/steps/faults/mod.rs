@@ -34,6 +34,8 @@ pub(super) struct Timeline {
     pub(super) events: Vec<Event>,
     /// How long recovery from the last fault may take.
     pub(super) limit: Option<Limit>,
+    /// The pod that a step has accepted as the new master since the last fault.
+    promoted: Option<String>,
     /// How many faults of the run are among the events.
     recorded: usize,
 }
@@ -54,6 +56,7 @@ impl World {
     /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the manifests allow.
     pub(super) async fn inject_with<T>(&mut self, like: Option<survival::Event>, inject: impl AsyncFnOnce(&Run) -> Step<T>) -> Step<T> {
         let run = self.steady_run().await?;
+        self.age_writes(&run).await?;
         run.prepare_fault(like).await?;
         self.engine.is_after_event = false;
         let result = inject(&run).await;
@@ -63,13 +66,22 @@ impl World {
 
     pub(super) async fn inject(&mut self, victim: Victim, kind: FaultKind) -> Step {
         let inject = async |run: &Run| {
+            if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
+                run.await_masters(None).await?;
+            }
             Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
             Ok(run.update_fault(|fault| fault.outlived_grace))
         };
         if self.inject_with(Some(kind.event()), inject).await? {
             self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
         }
-        Ok(())
+        let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !self.stage.case.is_built_in();
+        match self.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
+            Some(place) => {
+                self.warn(Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`"))
+            }
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn heal(&mut self) -> Step {
@@ -85,7 +97,7 @@ impl World {
         let faults = &run.observation.borrow().faults;
         for fault in faults.iter().skip(std::mem::replace(&mut self.fault.recorded, faults.len())) {
             self.record(EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
-            self.fault.began = run.effective.get();
+            (self.fault.began, self.fault.promoted) = (run.effective.get(), None);
         }
     }
 
@@ -145,7 +157,8 @@ async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words:
 
 /// Waits, so that the fault has time to show its effect.
 #[when(expr = "the fault lasts for {duration}")]
-pub(super) async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
+async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
+    world.fault_began()?;
     Ok(world.run().await?.pass(time.0).await?)
 }
 

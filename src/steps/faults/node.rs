@@ -31,8 +31,8 @@ async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> Step {
 /// Evicts the node's pods as `kubectl drain` does. It takes no pods until the fault is healed.
 #[when(expr = "the node of {victim} is drained")]
 pub(in crate::steps) async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
-    if world.stage.redis()?.workload.kind == "DaemonSet" {
-        return Err(Failure::skipped("a drain leaves the pods of a DaemonSet running"));
+    if world.stage.redis().map(|redis| redis.workload.kind == "DaemonSet" || redis.of_compose)? {
+        return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
     world.inject(victim.0, FaultKind::DrainNode).await
 }

@@ -2,9 +2,10 @@
 
 use super::node::last_victim;
 use crate::{
-    manifest::roles::ServicePort,
-    steps::{Failure, Step, World, stage::workload::Redis},
+    manifest::{json::list, roles::ServicePort},
+    steps::{Failure, Step, World},
     survival::{run::Run, view::Member},
+    target::Target,
     wait::{Look, Until},
 };
 use cucumber::then;
@@ -21,16 +22,11 @@ async fn has_restarted(run: &Run, victim: &Member) -> Step<bool> {
     Ok(now.is_none_or(|now| now.restarts > victim.restarts || now.run_id.is_some() && now.run_id != victim.run_id))
 }
 
-/// Whether the Service by which clients reach Redis leads to the address. Another one may publish who is not ready.
-fn serves(slices: &[Value], redis: &Redis, address: &Value) -> bool {
-    let Some(service) = ServicePort::of_clients(&redis.role.server.services) else { return false };
-    slices
-        .iter()
-        .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service.key.name.as_str())
-        .flat_map(|slice| slice["endpoints"].as_array().into_iter().flatten())
-        .any(|endpoint| {
-            endpoint["addresses"].as_array().is_some_and(|all| all.contains(address)) && endpoint["conditions"]["ready"] != false
-        })
+/// Whether this Service has the address among its ready endpoints.
+fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
+    let own = slices.iter().filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service);
+    let mut endpoints = own.flat_map(|slice| list(slice, "/endpoints"));
+    endpoints.any(|endpoint| list(endpoint, "/addresses").contains(address) && endpoint["conditions"]["ready"] != false)
 }
 
 /// The longest that a probe may take to see a failure: the rest of a period, and then `failureThreshold` periods with the last one's time-out.
@@ -65,31 +61,31 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
         return Err(failure.pointing_to(world.stage.place_of_field("/readinessProbe")));
     };
     let redis = world.stage.redis()?;
-    if redis.role.server.services.is_empty() {
-        return Err(Failure::violated(format!("no Service leads to {}, so that Redis cannot leave it", redis.workload)));
-    }
+    // A headless Service may publish pods that are not ready.
+    let service = ServicePort::of_clients(&redis.role.server.services).map(|service| &service.key.name);
+    let service =
+        service.ok_or_else(|| Failure::violated(format!("no Service leads to {}, so that Redis cannot leave it", redis.workload)))?;
     let (run, since) = (world.run().await?, world.data.refusing_since.map_or_else(|| world.fault_began(), Ok)?);
-    let (victim, target) = (last_victim(&run)?, run.target());
+    let victim = last_victim(&run)?;
     let address = Value::from(victim.ip.as_str());
     if !run.is_held(&victim) {
         return Err(Failure::broken("no earlier step froze or isolated Redis"));
     }
-    Until::within(with_slack(limit).saturating_sub(since.elapsed()))
-        .on(target.changes())
-        .met::<_, Failure, _>(format!("{address} to leave the Service of {}", redis.workload), || async {
-            // Read first: a restarted container has left by its liveness probe, whatever its readiness was.
-            let restarted = has_restarted(&run, &victim).await?;
-            let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
-            if serves(&slices, &redis, &address) {
-                return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
-            }
-            if restarted {
-                return Err(Failure::violated(format!("{address} was still among the ready endpoints when its container was restarted")));
-            }
-            Ok(Look::Ready(()))
-        })
-        .await
-        .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/readinessProbe")))?;
+    let poll = async |target: &dyn Target| {
+        // Read first: a restarted container has left by its liveness probe, whatever its readiness was.
+        let restarted = has_restarted(&run, &victim).await?;
+        let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
+        if serves(&slices, service, &address) {
+            return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
+        }
+        if restarted {
+            return Err(Failure::violated(format!("{address} was still among the ready endpoints when its container was restarted")));
+        }
+        Ok(Look::Ready(()))
+    };
+    let left =
+        world.stage.watch(with_slack(limit).saturating_sub(since.elapsed()), format!("{address} to leave the Service {service}"), poll);
+    left.await.map_err(|failure| failure.pointing_to(world.stage.place_of_field("/readinessProbe")))?;
     world.stage.note(format!("the frozen Redis left the Service after {:.1} s", since.elapsed().as_secs_f64()));
     Ok(())
 }
@@ -146,25 +142,8 @@ mod tests {
                 "endpoints": [{ "addresses": ["10.0.0.1"], "conditions": { "ready": ready } }],
             })
         };
-        let set = crate::manifest::ManifestSet::parse(REDIS, std::path::Path::new("a.yaml")).expect("manifests");
-        let redis = Redis::in_set(&set, None).expect("a Redis");
-        assert!(serves(&[slice("redis", true)], &redis, &address));
-        assert!(!serves(&[slice("redis", false)], &redis, &address) && !serves(&[slice("other", true)], &redis, &address));
-        assert!(!serves(&[], &redis, &address));
+        assert!(serves(&[slice("redis", true)], "redis", &address));
+        assert!(!serves(&[slice("redis", false)], "redis", &address) && !serves(&[slice("other", true)], "redis", &address));
+        assert!(!serves(&[], "redis", &address));
     }
-
-    const REDIS: &str = "apiVersion: apps/v1
-kind: Deployment
-metadata: { name: redis, namespace: a }
-spec:
-  selector: { matchLabels: { app: redis } }
-  template:
-    metadata: { labels: { app: redis } }
-    spec: { containers: [{ name: redis, image: 'redis:7' }] }
----
-apiVersion: v1
-kind: Service
-metadata: { name: redis, namespace: a }
-spec: { selector: { app: redis }, ports: [{ port: 6379 }] }
-";
 }

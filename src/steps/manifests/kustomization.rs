@@ -43,7 +43,7 @@ fn nine_by_role(world: &mut World, expected: usize) -> Step {
     let found = [
         ("the namespace", of_kind("Namespace") > 0),
         ("Redis", true),
-        ("a Service of Redis", redis.services().next().is_some()),
+        ("a Service of Redis", !redis.role.server.services.is_empty()),
         ("a workload beside Redis", others > 0),
         ("a second Service", of_kind("Service") > 1),
         ("a ServiceAccount", of_kind("ServiceAccount") > 0),

@@ -71,14 +71,14 @@ async fn bound(world: &mut World) -> Step<u64> {
     Ok(most)
 }
 
-async fn load(client: &Client, endpoint: &Endpoint, load: Load, all: &mut Tally) -> Step<Tally> {
+async fn load(client: &Client, endpoint: &Endpoint, load: Load, all: &mut Tally) -> Step {
     let tally = client.load(endpoint, load).await?;
     for (reason, count) in &tally.refused {
         *all.refused.entry(reason.clone()).or_default() += count;
     }
     all.acknowledged += tally.acknowledged;
     all.unknown += tally.unknown;
-    Ok(tally)
+    Ok(())
 }
 
 /// How many keys of the range are gone.

@@ -67,8 +67,8 @@ impl Stage {
             let poll = || async {
                 for object in workloads.iter().filter_map(|workload| set.get(workload)) {
                     for container in starting_containers(target.as_ref(), &object.key(), &roles).await? {
-                        let Some(image) = image_of(object, &container.container).filter(|image| !pulled.contains(image)) else { continue };
-                        if started.borrow().contains(&container) {
+                        let Some((image, place)) = image_of(object, &container.container) else { continue };
+                        if pulled.contains(&image) || started.borrow().contains(&container) {
                             continue;
                         }
                         // Its pod may be gone by now.
@@ -78,7 +78,6 @@ impl Stage {
                         if log.contains("just started") {
                             started.borrow_mut().insert(container);
                         } else if let Some(words) = repeated_miss(&log) {
-                            let place = container_place(object, &container.container).unwrap_or_else(|| object.place.clone());
                             return Ok(Look::Ready(Failure::unsupported(Capability::Program(image), format!("{words}, at {place}"))));
                         }
                     }
@@ -116,10 +115,9 @@ impl Stage {
             // Our own work failed, and not the manifests.
             return Failure::broken(cause.text);
         }
-        let container_place = container_place(object, ending);
+        let (image, place) = image_of(object, ending).unwrap_or_else(|| (String::new(), object.place.clone()));
         cause.last_words =
             self.log_tail(&ContainerRef { namespace: workload.namespace, pod: pod.to_owned(), container: ending.clone() }).await;
-        let image = image_of(object, ending).unwrap_or_default();
         let is_missing =
             |words: &str| ["executable file not found", "no such file or directory"].iter().any(|missing| words.contains(missing));
         // Where this machine's programs run in an image's place, a typing error and a missing tool look alike.
@@ -127,7 +125,6 @@ impl Stage {
             let missing = cause.last_words.iter().find(|line| misses_a_tool(line));
             let missing = if is_missing(words) { Some(words) } else { missing.map(String::as_str) };
             if let Some(words) = missing {
-                let place = container_place.unwrap_or_else(|| object.place.clone());
                 return Failure::unsupported(Capability::Program(image), format!("{words}, at {place}"));
             }
         }
@@ -136,8 +133,7 @@ impl Stage {
         {
             return Failure::unsupported(Capability::Program(image.clone()), format!("{remark}, and does not know {line}"));
         }
-        let quoted = config.and_then(|config| place_of_directive(&config, &cause.last_words));
-        let place = quoted.or(container_place).unwrap_or_else(|| object.place.clone());
+        let place = config.and_then(|config| place_of_directive(&config, &cause.last_words)).unwrap_or(place);
         let log =
             if cause.last_words.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", cause.last_words.join(" / ")) };
         let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text)).standing_at([place]).caused_by(cause);
@@ -243,10 +239,10 @@ fn place_of_directive(config: &Config, words: &[String]) -> Option<Place> {
     settings.iter().rev().max_by_key(alike).map(|setting| setting.place.clone())
 }
 
-/// The image of that container, as it is written.
-fn image_of(object: &Object, name: &str) -> Option<String> {
+/// The image of that container as it is written, and its location.
+fn image_of(object: &Object, name: &str) -> Option<(String, Place)> {
     let container = Workload::of(object)?.containers().find(|container| container.name() == name)?;
-    container.json["image"].as_str().map(str::to_owned)
+    Some((text(container.json, "/image").to_owned(), object.place_of(&container.pointer)))
 }
 
 /// Where the manifests name it.
@@ -258,12 +254,6 @@ fn place_of_text(object: &Object, text: &str) -> Option<Place> {
 fn quoted(words: &str) -> Option<&str> {
     let (_, rest) = words.split_once('"')?;
     rest.split_once('"').map(|(name, _)| name)
-}
-
-fn container_place(object: &Object, name: &str) -> Option<Place> {
-    let workload = Workload::of(object)?;
-    let container = workload.containers().find(|container| container.name() == name)?;
-    Some(object.place_of(&container.pointer))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Keeps the invented values of stand-ins from deciding a guarantee. Any password will do; a setting must be the user's.
 
 use crate::{
-    manifest::{ObjectKey, Roles, Workload, json::map, roles::Variable},
+    manifest::{Object, ObjectKey, Roles, Workload, roles::Variable},
     steps::{
         Failure, Step,
         stage::{
@@ -100,9 +100,8 @@ impl Stage {
     pub(super) fn doubt_about_crash(&self, workload: &ObjectKey) -> Step<Option<String>> {
         let (set, is_redis) = (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));
         let is_password = |key: &ObjectKey| {
-            let fields = set.get(key).into_iter().flat_map(|object| ["/data", "/stringData"].map(|field| map(&object.json, field)));
-            let mut entries = fields.flat_map(serde_json::Map::keys).peekable();
-            entries.peek().is_some() && entries.all(|name| has_any(name, &CREDENTIALS))
+            let entries = set.get(key).map(Object::entries).unwrap_or_default();
+            !entries.is_empty() && entries.keys().all(|name| has_any(name, &CREDENTIALS))
         };
         let unset = set.get(workload).and_then(|service| Some(format!("it may need the unset variables {}", service.unset_variables()?)));
         Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply).or(unset))

@@ -1,7 +1,7 @@
 //! What stands in the way of any set's Redis, read from its manifests before anything is waited for; each with its place.
 
 use crate::{
-    manifest::{Container, ManifestSet, ObjectKey, Place, Roles, Workload},
+    manifest::{Container, ManifestSet, ObjectKey, Roles, Workload},
     steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
@@ -9,11 +9,6 @@ use crate::{
     target::{Capability, WithoutProgram},
 };
 use std::collections::BTreeSet;
-
-/// Where the number of pods is written.
-pub(in crate::steps) fn replicas_place(set: &ManifestSet, redis: &Redis) -> Place {
-    set.get(&redis.workload).map_or_else(|| redis.role.server.id.place.clone(), |object| object.place_of("/spec/replicas"))
-}
 
 /// Why nothing can be tried where no container runs Redis: what the set holds instead.
 pub(in crate::steps) fn without_redis(set: &ManifestSet) -> String {
@@ -31,15 +26,17 @@ pub(in crate::steps) fn without_redis(set: &ManifestSet) -> String {
 }
 
 impl Stage {
-    /// The first container without which the pod cannot serve and for whose image there is no program, with the place of the image.
-    pub(in crate::steps) fn without_program(&self, redis: &Redis) -> Step<Option<(WithoutProgram, Place)>> {
-        let (set, applied) = (self.set()?, self.applied()?);
-        for container in needed(&set, redis) {
-            if let Some(without) = applied.left_out(&redis.workload, container.name()) {
-                return Ok(Some((without.clone(), container.workload.object.place_of(&format!("{}/image", container.pointer)))));
-            }
+    /// Fails if a container without which the pod cannot serve has no program for its image.
+    pub(in crate::steps) fn has_images_for_redis(&self) -> Step {
+        let (set, redis, applied) = (self.set()?, self.redis()?, self.applied()?);
+        for needed in needed(&set, &redis) {
+            let Some(WithoutProgram { container, image, reason, .. }) = applied.left_out(&redis.workload, needed.name()) else { continue };
+            let place = needed.workload.object.place_of(&format!("{}/image", needed.pointer));
+            let advice = format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}");
+            let text = format!("container {container} at {place} cannot start without this image; {}", reason.as_ref().unwrap_or(&advice));
+            return Err(Failure::unsupported(Capability::Program(image.clone()), text).standing_at([place]));
         }
-        Ok(None)
+        Ok(())
     }
 
     /// The container of the workload that was not started and would answer at this port.
@@ -79,18 +76,6 @@ pub(in crate::steps) fn missing_image(without: &WithoutProgram, program: &str) -
         format!("no program here stands for it; name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/{program} }}")
     });
     Failure::unsupported(Capability::Program(image.clone()), reason)
-}
-
-/// The failure of a pod one of whose containers has an image without a program.
-pub(in crate::steps) fn no_program(without: &WithoutProgram, place: &Place) -> Failure {
-    let WithoutProgram { container, image, reason, .. } = without;
-    let reason =
-        reason.clone().unwrap_or_else(|| format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}"));
-    Failure::unsupported(
-        Capability::Program(image.clone()),
-        format!("container {container} at {place} cannot start without this image; {reason}"),
-    )
-    .standing_at([place.clone()])
 }
 
 #[cfg(test)]

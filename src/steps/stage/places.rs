@@ -30,11 +30,6 @@ impl Stage {
         Some(sentinel.monitors.first().map_or(&sentinel.server.id.place, |monitor| &monitor.place).clone())
     }
 
-    /// Where the Services of Redis stand; its workload where it has none.
-    pub(in crate::steps) fn place_of_service(&self) -> Option<Place> {
-        self.place_around(|redis| redis.services().cloned().collect(), "/metadata/name")
-    }
-
     /// Where a field stands of the first object that belongs to Redis in this way; its workload where there is none.
     pub(in crate::steps) fn place_around(&self, belongs: impl Fn(&Redis) -> Vec<ObjectKey>, field: &str) -> Option<Place> {
         let (set, redis) = (self.set().ok()?, self.redis().ok()?);

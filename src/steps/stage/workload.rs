@@ -92,11 +92,6 @@ impl Redis {
             _ => None,
         }
     }
-
-    /// The Services that lead to it.
-    pub(in crate::steps) fn services(&self) -> impl Iterator<Item = &ObjectKey> {
-        self.role.server.services.iter().map(|service| &service.key)
-    }
 }
 
 impl Stage {

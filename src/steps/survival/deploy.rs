@@ -2,10 +2,7 @@
 
 use crate::{
     manifest::{Object, Roles},
-    steps::{
-        Failure, Step, World,
-        stage::obstacles::{replicas_place, without_redis},
-    },
+    steps::{Failure, Step, World, stage::obstacles::without_redis},
     survival::{
         Event,
         run::{Plan, peers, unmet_need},
@@ -50,7 +47,8 @@ impl World {
             return Err(Failure::skipped(reason).standing_at([place]));
         }
         if server.replicas == Some(0) {
-            return Err(Failure::skipped(format!("{} asks for no pod ({})", redis.workload, replicas_place(&set, &redis))));
+            let place = self.stage.redis_object()?.place_of("/spec/replicas");
+            return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
         }
         self.engine.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
         if self.engine.impossible.is_some() {

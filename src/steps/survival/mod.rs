@@ -74,6 +74,7 @@ impl World {
         if event.changes_manifests() {
             self.prepare_upgrade(&run).await?;
         }
+        self.age_writes(&run).await?;
         run.inject(event).await?;
         let run = self.follow(run);
         self.record_faults(&run);

@@ -66,9 +66,7 @@ impl World {
 
     /// `limit` is how long the pods may take; without it, as long as their manifests allow.
     async fn start(&mut self, limit: Option<Duration>) -> Step<Rc<Run>> {
-        if let Some((without, place)) = self.stage.without_program(&self.stage.redis()?)? {
-            return Err(obstacles::no_program(&without, &place));
-        }
+        self.stage.has_images_for_redis()?;
         let plan = self.plan()?;
         let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
         let (missing_tool, target, client) = (self.stage.missing_tool(workloads).await?, self.stage.target().await?, self.client().await?);

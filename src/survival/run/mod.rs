@@ -368,7 +368,7 @@ impl Run {
             let roles = |view: &View| -> Vec<_> {
                 let answering = view.members.iter().filter(|member| member.answers());
                 let tilted = view.sentinels().any(|(_, sentinel)| sentinel.tilt);
-                answering.map(|member| (member.run_id.clone(), member.to_string(), tilted)).collect()
+                answering.map(|member| (member.run_id.clone(), member.to_string(), member.ready, tilted)).collect()
             };
             let views = &mut self.observation.borrow_mut().views;
             if views.last().is_none_or(|last| roles(last) != roles(&view)) {

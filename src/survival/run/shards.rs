@@ -160,7 +160,10 @@ impl Run {
         for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
             let endpoint = self.deployment.endpoint(&master)?;
-            let workload = Workload { limits: Limits::PATIENT, ..data.workload(&self.shards.borrow()[index], "") };
+            // Writes to the same keys would hide the loss of earlier ones.
+            let earlier = self.observation.borrow().shards[index].acknowledged;
+            let infix = if earlier == 0 { String::new() } else { format!("{earlier}+") };
+            let workload = Workload { limits: Limits::PATIENT, ..data.workload(&self.shards.borrow()[index], &infix) };
             let ledger = client.write(&endpoint, workload.count(WRITES)).await?.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;

@@ -58,10 +58,6 @@ async fn every_redis_is_frozen(world: &mut World) -> Step {
     world.inject_with(Some(FaultKind::Freeze.event()), freeze).await
 }
 
-fn is_about(took: u64, wanted: u64) -> bool {
-    (wanted..=wanted + u64::try_from(SLACK.as_millis()).unwrap_or(0)).contains(&took)
-}
-
 /// Measures how long the clients wait for a frozen Redis. They may take up to 1 second longer than this limit.
 #[then(expr = "each client waits {int} ms for an answer, and as long for a connection")]
 async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
@@ -70,7 +66,7 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let waits = try_join_all(waits).await?;
     for (service, (answer, connection)) in services.iter().zip(waits.iter().copied()) {
         for (took, what, setting) in [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")] {
-            if !is_about(took, wanted) {
+            if took.checked_sub(wanted).is_none_or(|more| Duration::from_millis(more) > SLACK) {
                 let words = format!("{service} waits {took} ms for {what}");
                 return Err(Failure::violated(words).pointing_to(world.stage.place_of_service_setting(setting)));
             }
