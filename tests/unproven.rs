@@ -77,8 +77,8 @@ fn scenario(manifests: &str, steps: &[&str]) -> Value {
     verify(manifests, Some(&feature), &[])["guarantees"][0]["scenarios"][0].clone()
 }
 
-/// Ignores the options that a variant adds.
-const FIXED_START: &str = "command: [sh, -c, 'server=redis-server; exec $server --protected-mode no']";
+/// Ignores the options that a variant adds: the command that gets them does not run.
+const FIXED_START: &str = "command: [sh, -c, 'test -f /none && exec redis-server; printf \"%s-server --protected-mode no\" redis | sh']";
 
 #[rstest::rstest]
 #[case("password", "", "passed", "sets requirepass")]
@@ -95,8 +95,9 @@ fn a_derived_variant_counts_only_if_it_took_effect(#[case] name: &str, #[case] s
 }
 
 #[rstest::rstest]
-#[case::of_a_variable("$(echo $PASSWORD | cut -c1-)", "passed")]
-#[case::computed("$(echo $PASSWORD | sha1sum | cut -c1-20)", "skipped")]
+#[case::of_a_variable("--requirepass $(echo $PASSWORD | cut -c1-)", "passed")]
+#[case::computed_and_in_its_file("--requirepass $(echo $PASSWORD | sha1sum | cut -c1-20)", "passed")]
+#[case::only_as_a_hash("--user default on \"#$(hostname | sha256sum | cut -c1-64)\" +@all", "skipped")]
 fn a_sentinel_is_asked_with_its_own_password(#[case] password: &str, #[case] outcome: &str) {
     let sentinel = format!(
         "      - name: sentinel
@@ -107,7 +108,7 @@ fn a_sentinel_is_asked_with_its_own_password(#[case] password: &str, #[case] out
         - -c
         - |
           echo \"sentinel monitor m $IP 6379 1\" > /tmp/s.conf
-          exec redis-server /tmp/s.conf --sentinel --requirepass {password}"
+          exec redis-server /tmp/s.conf --sentinel {password}"
     );
     let steps = ["Given Redis runs from the manifests", "Then every Sentinel names the same master and knows all others"];
     let result = scenario(&redis("", &sentinel), &steps);

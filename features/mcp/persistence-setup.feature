@@ -331,4 +331,4 @@ Feature: Redis persistence for the MCP servers
       And clients have written tenants to databases 0, 1 and 2
       When the claim "redis-data-pvc" in namespace "mcp" is patched to "20Gi"
       Then it has grown, or the patch was refused with a reason
-      And no acknowledged writes are lost
+      And every acknowledged write is still there

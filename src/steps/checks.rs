@@ -3,7 +3,7 @@
 use crate::{
     manifest::Index,
     rules,
-    steps::{Failure, Step, World, application::names},
+    steps::{Failure, Step, World, stage::names},
     traffic::{Answer, was_not_sent},
     verdict::finding::Finding,
 };

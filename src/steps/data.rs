@@ -1,7 +1,7 @@
 //! Steps about data: what clients write, and what is left of it.
 
 use crate::{
-    steps::{Failure, Step, World, access::admission::admit_clients, faults::RECONNECT, survival::unless_stalled, words},
+    steps::{Failure, Step, World, faults::RECONNECT, stage::admission::admit_clients, survival::unless_stalled, words},
     survival::{
         observation::Settling,
         run::{self, Run},
@@ -283,7 +283,7 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
     Ok(())
 }
 
-/// Each fault may lose the writes of this time, as replication and `appendfsync everysec` do. It waits until there are older ones.
+/// Each fault may lose the writes of this time, as replication and `appendfsync everysec` do. Faults wait until there are older writes.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);

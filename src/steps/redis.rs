@@ -6,7 +6,10 @@ pub(super) mod settings;
 
 use crate::{
     manifest::{json, roles::Data},
-    steps::{Failure, Step, World, stage::live::volume_at},
+    steps::{
+        Failure, Step, World,
+        stage::{live::volume_at, names},
+    },
     survival::replies,
     target::Target,
     traffic::{Answer, Endpoint},
@@ -68,7 +71,7 @@ async fn this_redis_runs(world: &mut World, name: String) -> Step {
     let (set, roles) = (world.stage.take_set(".").await?, world.stage.roles()?);
     let mut workloads: Vec<_> = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
     workloads.dedup_by_key(|workload| workload.key());
-    let chosen = crate::steps::application::names::only("Redis", &name, &workloads)?.key();
+    let chosen = names::only("Redis", &name, &workloads)?.key();
     world.stage.case.redis = roles.redis.iter().position(|redis| redis.server.id.workload == chosen);
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await

@@ -1,8 +1,10 @@
 //! The stage of a scenario: which manifests, on which target, and what applying them came to.
 
+pub(super) mod admission;
 pub(super) mod crash;
 pub(super) mod invented;
 pub(super) mod live;
+pub(super) mod names;
 pub(super) mod obstacles;
 pub(super) mod servers;
 pub(super) mod variants;

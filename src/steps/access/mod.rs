@@ -1,6 +1,5 @@
 //! Steps about who gets in: passwords, certificates, network policies.
 
-pub(super) mod admission;
 pub(super) mod passwords;
 mod peers;
 pub(super) mod tls;

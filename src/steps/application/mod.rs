@@ -1,7 +1,6 @@
 //! Steps for any application: send it a request, check the answer, restart it.
 
 mod answers;
-pub(super) mod names;
 mod requests;
 mod workloads;
 

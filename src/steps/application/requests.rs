@@ -1,14 +1,15 @@
 //! Sends HTTP requests, calls MCP tools and runs commands, and keeps the last answer.
 
-use super::{names, workloads};
+use super::workloads;
 use crate::{
     manifest::{ObjectKey, Place},
     steps::{
         Failure, Step, World,
-        access::admission::admit_clients,
         data::Data,
         stage::{
+            admission::admit_clients,
             live::container_in,
+            names,
             servers::{services, targets},
         },
     },

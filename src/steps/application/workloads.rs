@@ -1,12 +1,14 @@
 //! Starts and restarts any workload, with proof that its processes are new.
 
-use super::names;
 use crate::{
     fault::{Deletion, delete_pod, kill_container},
     manifest::Workload,
     steps::{
         Step, World,
-        stage::live::{container_in, is_terminating, pods_of, restarts},
+        stage::{
+            live::{container_in, is_terminating, pods_of, restarts},
+            names,
+        },
     },
     target::{ContainerRef, Kill},
 };

@@ -133,7 +133,7 @@ impl World {
     }
 }
 
-/// From the last fault or its healing: a replica has taken over from the master, and most Sentinels name it.
+/// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
     world.recovery_is_due(world.fault_began()?, limit.0, "the document", None);
@@ -154,7 +154,7 @@ async fn another_is_master(world: &mut World) -> Step {
     world.await_new_master(limit, Some(down_after)).await
 }
 
-/// Watches for this long. Fails if the master has changed since the last fault, or since the step above saw the new one.
+/// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
     world.master_stays(time.0).await

@@ -174,7 +174,7 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
     world.is_ready_within(limit.0, "the document").await
 }
 
-/// From the last fault or its healing: all is as healthy as before. While a fault lasts, a master that it does not hold accepts writes.
+/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
 #[then(expr = "Redis recovers within {duration}")]
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     let (run, began, limit) = (world.run().await?, world.fault_began()?, limit.0);

@@ -39,7 +39,9 @@ impl Run {
         if let Some(client) = client {
             self.deployment.client = client;
         }
-        self.expect_pods().await
+        self.expect_pods().await?;
+        // The first poll of a server finds its login.
+        self.poll().await.map(drop)
     }
 
     pub(super) fn counts_for(&self, goal: Goal, problem: &Problem) -> bool {

@@ -4,7 +4,11 @@ use super::Server;
 use crate::{
     config::mcp::ServerKind,
     manifest::words,
-    steps::{Step, World, access::admission::admit_to, manifests::pods::lone_pod, stage::Stage},
+    steps::{
+        Step, World,
+        manifests::pods::lone_pod,
+        stage::{Stage, admission::admit_to},
+    },
 };
 use cucumber::given;
 use serde_json::{Map, Value, json};

@@ -24,13 +24,13 @@ impl Stage {
 impl World {
     /// Checks a derived variant once Redis is ready.
     pub(in crate::steps) async fn confirm_variant(&mut self) -> Step {
-        match self.stage.derived.unconfirmed.as_deref() {
+        match self.stage.derived.unconfirmed.clone().as_deref() {
             Some("password") => self.password_is_required().await?,
             Some("single") => self.confirm_settings(SINGLE).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,
             // The remaining steps test the change itself, so the doubt stays.
             Some("no-persistence") => return self.confirm_settings(NO_PERSISTENCE).await,
-            Some("tls") if self.stage.redis()?.role.server.entrance().1.is_none() => {
+            Some("tls") if self.endpoint(0).await?.tls.is_none() => {
                 return Err(Failure::violated("Redis still serves clients without TLS"));
             }
             _ => return Ok(()),

@@ -11,7 +11,7 @@ use crate::{
 const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
 
 /// The workload and the container that `NAME` or `NAME:CONTAINER` means. The default container is that of `kubectl exec`.
-pub(super) fn workload<'s>(set: &'s ManifestSet, name: &str) -> Step<(Workload<'s>, &'s str)> {
+pub(in crate::steps) fn workload<'s>(set: &'s ManifestSet, name: &str) -> Step<(Workload<'s>, &'s str)> {
     let (name, container) = name.split_once(':').unwrap_or((name, ""));
     let object = only("workload", name, &set.workloads().map(|workload| workload.object).collect::<Vec<_>>())?;
     let workload = Workload::of(object).filter(Workload::lasts);
@@ -25,7 +25,7 @@ pub(super) fn workload<'s>(set: &'s ManifestSet, name: &str) -> Step<(Workload<'
 }
 
 /// The Service and the port that `NAME` or `NAME:PORT` means.
-pub(super) fn service<'s>(set: &'s ManifestSet, name: &str) -> Step<(&'s Object, u64)> {
+pub(in crate::steps) fn service<'s>(set: &'s ManifestSet, name: &str) -> Step<(&'s Object, u64)> {
     let (name, wanted) = name.split_once(':').unwrap_or((name, ""));
     let service = only("Service", name, &set.of_kind("Service").collect::<Vec<_>>())?;
     let ports = list(&service.json, "/spec/ports").iter().filter_map(|port| Some((text(port, "/name"), port["port"].as_u64()?)));
