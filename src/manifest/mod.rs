@@ -49,6 +49,7 @@ mod untested;
 mod workload;
 mod yaml;
 
+#[doc(hidden)]
 pub use self::{
     compat::Version,
     difference::Difference,
@@ -80,7 +81,6 @@ pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use sources::sources;
-#[doc(hidden)]
 pub(crate) use stand_in::values::words;
 use std::{
     collections::BTreeMap,
