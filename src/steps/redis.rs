@@ -61,7 +61,8 @@ impl World {
 /// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
 pub(super) async fn redis_runs(world: &mut World) -> Step {
-    world.stage.apply_changed(".", |_, _| Ok(())).await?;
+    let set = world.stage.take_set(".").await?;
+    world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
 }
 
@@ -80,7 +81,8 @@ async fn this_redis_runs(world: &mut World, name: String) -> Step {
 /// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> Step {
-    world.stage.apply_changed(".", |_, _| Ok(())).await
+    let set = world.stage.take_set(".").await?;
+    world.stage.apply(&set.objects).await
 }
 
 /// The manifests must have a Service for Redis, and a client must get an answer through it within 10 seconds.

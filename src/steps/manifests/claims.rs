@@ -245,7 +245,8 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
 /// Applies the overlay with this name from the manifests' folder `overlays`, without waiting for Redis.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
-    world.stage.apply_changed(&variant, |_, _| Ok(())).await
+    let set = world.stage.take_set(&variant).await?;
+    world.stage.apply(&set.objects).await
 }
 
 /// Mounts the claim at the data directory as the document says, with nothing else that this would need, and applies that.

@@ -30,6 +30,7 @@ pub(crate) enum Goal {
 impl Run {
     /// Follows a scenario that has scaled the deployment, applied other manifests, or lost its client pod.
     pub(crate) async fn reload(&mut self, plan: Option<Plan>, client: Option<Arc<Client>>) -> Result {
+        let has_new_servers = plan.is_some();
         if let Some(plan) = plan {
             let known = std::mem::replace(&mut self.deployment.servers, group::servers(&plan));
             let name = |id: &crate::manifest::roles::ContainerId| (id.workload.clone(), id.name.clone());
@@ -41,7 +42,7 @@ impl Run {
         }
         self.expect_pods().await?;
         // The first poll of a server finds its login.
-        self.poll().await.map(drop)
+        if has_new_servers { self.poll().await.map(drop) } else { Ok(()) }
     }
 
     pub(super) fn counts_for(&self, goal: Goal, problem: &Problem) -> bool {
