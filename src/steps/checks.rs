@@ -96,15 +96,15 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     world.stage.redis()?;
     let mut findings: Vec<Finding> = rules::check(&Index::of(&set), &roles);
-    let has_fault =
-        world.engine.run.as_ref().is_some_and(|run| run.observation.borrow().event.is_some() && run.ledger(true).acknowledged() > 0);
-    if has_fault {
+    let run = world.engine.run.as_ref().filter(|run| run.observation.borrow().event.is_some());
+    let (has_fault, is_observed) = (run.is_some(), run.is_some_and(|run| run.ledger(false).acknowledged() > 0));
+    if is_observed {
         findings.splice(..0, world.observed_findings().await?);
     }
     findings.retain(|finding| finding.id == id);
     match findings.first() {
         Some(finding) => Err(Failure::violated(&finding.text).with_findings(findings)),
-        None if has_fault || rules::needs_no_run(&id) => Ok(()),
-        None => Err(Failure::skipped(format!("only a fault can show {id}; let clients write, and inject one before this step"))),
+        None if is_observed || !has_fault && rules::needs_no_run(&id) => Ok(()),
+        None => Err(Failure::skipped(format!("{id} was not ruled out; this step needs a fault after: Given clients have written keys"))),
     }
 }

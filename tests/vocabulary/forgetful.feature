@@ -56,6 +56,12 @@ Feature: A Redis without persistence that is ready after 3 seconds. Each Rule na
       Given Redis runs
       Then the master stays the same for 1 s
 
+    Scenario: a fault without earlier writes rules out no finding
+      Given Redis runs
+      And clients keep writing keys
+      When Redis is killed
+      Then there is no finding "appendfsync-no"
+
     Scenario: a command of the setup fails
       Given Redis runs
       And Redis answers "NO-SUCH-COMMAND" with "OK"
