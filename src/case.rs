@@ -150,6 +150,7 @@ impl Case {
                 let (roles, index) = (Roles::of(&set), case.redis.unwrap_or(0));
                 let is_new = |old: Rendered| old.is_ok_and(|old| old.counterpart(&set, index).is_none());
                 if roles.redis.get(index).is_none_or(|redis| unmet_need(&roles, redis, event).is_some())
+                    || event.spec().needs == Needs::Restore && !case.subject.applications().await.restores(&roles.redis[index])
                     || event.spec().needs == Needs::OldManifests && case.subject.old().await.is_none_or(is_new)
                 {
                     continue;

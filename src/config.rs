@@ -3,7 +3,14 @@
 pub mod login;
 pub mod mcp;
 
-use crate::image::{ImageError, Registries};
+pub use crate::manifest::applications::Use;
+use crate::{
+    image::{ImageError, Registries},
+    manifest::{
+        applications::{Applications, Usage},
+        roles::Redis,
+    },
+};
 use bytesize::ByteSize;
 use serde::Deserialize;
 use std::{
@@ -49,6 +56,13 @@ pub struct Config {
     /// Path → what `verify` requires of each Redis at or below it.
     #[serde(default)]
     pub limits: BTreeMap<PathBuf, PathLimits>,
+    /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME` of a Redis workload → what it is used for.
+    #[serde(default, deserialize_with = "uses")]
+    pub uses: BTreeMap<String, Use>,
+    /// Findings are reported even if they do not matter for the use. The command line sets this.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub all_findings: bool,
 }
 
 /// A finding that the user has dealt with.
@@ -60,6 +74,11 @@ pub struct Acceptance {
     pub(crate) reason: String,
     /// Limits it to the manifests at or below this path, as the report names them.
     pub(crate) path: Option<PathBuf>,
+}
+
+/// The key may have only comments below it.
+fn uses<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, Use>, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
@@ -135,7 +154,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit) and `systems:` (name: features, manifests)"
+        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit), `systems:` (name: features, manifests) and `uses:` (workload: cache, queue or store)"
     )]
     Invalid {
         /// File, line and column.
@@ -164,6 +183,17 @@ pub enum ConfigError {
 }
 
 impl Config {
+    /// What the applications do with a Redis. The longest key of `uses` that names it states its use.
+    pub(crate) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
+        let key = &redis.server.id.workload;
+        // Compose allows names that Kubernetes does not.
+        let stated = self
+            .uses
+            .iter()
+            .filter(|(name, _)| login::names_workload(&name.replace('_', "-").to_lowercase(), &key.kind, &key.namespace, &key.name));
+        applications.usage(redis, stated.max_by_key(|(name, _)| name.len()).map(|(_, kind)| *kind), !self.all_findings)
+    }
+
     /// The file that was named, or else the one in the current folder, or else an empty configuration.
     ///
     /// # Errors

@@ -178,7 +178,7 @@ fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     vec![text.as_bytes().to_vec()]
 }
 
-fn percent_decoded(text: &str) -> Vec<u8> {
+pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {

@@ -2,7 +2,9 @@
 
 use crate::{
     config::Config,
-    manifest::{ManifestError, ManifestSet, Object, Place, Releases, Roles, compose, neighbourhood, roles::ContainerId},
+    manifest::{
+        ManifestError, ManifestSet, Object, Place, Releases, Roles, applications::Applications, compose, neighbourhood, roles::ContainerId,
+    },
     spec::System,
     target::WithoutProgram,
     verdict::Cause,
@@ -64,6 +66,7 @@ pub struct Subject {
     crashes: std::sync::Mutex<Vec<Crash>>,
     weight: OnceCell<usize>,
     needed: OnceCell<Needed>,
+    applications: OnceCell<Arc<Applications>>,
 }
 
 impl Subject {
@@ -93,6 +96,7 @@ impl Subject {
             crashes: std::sync::Mutex::default(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),
+            applications: OnceCell::new(),
         })
     }
 
@@ -154,6 +158,12 @@ impl Subject {
             Ok((Arc::new(relevant.set), relevant.left_alone))
         });
         needed.await.clone()
+    }
+
+    /// The applications of the whole set; none if it cannot be read.
+    pub(crate) async fn applications(&self) -> Arc<Applications> {
+        let read = async || Arc::new(self.manifests().await.map(|set| Applications::of_set(&set)).unwrap_or_default());
+        Arc::clone(self.applications.get_or_init(read).await)
     }
 
     /// What Redis needs of the set as an upgrade applies it; `None` if that is [`Self::needed`].

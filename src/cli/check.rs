@@ -12,6 +12,7 @@ use crate::{
     evidence::Excerpts,
     manifest::{
         Index, ManifestError, Roles, Untested,
+        applications::Applications,
         inventory::{Deployment, Kind},
         normal, partly_unknown, unknowable,
     },
@@ -54,6 +55,10 @@ pub(super) struct Check {
     #[arg(long)]
     strict: bool,
 
+    /// Also report what does not matter for the use of a Redis, such as the lost data of a cache.
+    #[arg(long)]
+    all_findings: bool,
+
     /// Also write a report to a file, such as sarif=check.sarif. Formats: text, json, junit, html, github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(PREDICTED_FORMATS, "sarif=check.sarif"))]
     reports: Vec<ReportFile<Predicted>>,
@@ -69,7 +74,7 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let config = arguments.config()?;
+        let config = Config { all_findings: self.all_findings, ..arguments.config()? };
         thread::spawn(Redactor::compile_patterns);
         self.reports.iter().try_for_each(ReportFile::check)?;
         let inventory = inventory(&self.paths, &self.values, &self.charts, &config)?;
@@ -95,16 +100,19 @@ fn check(deployment: Deployment, config: &Config, predicted: &mut Predicted) -> 
         Ok((set, releases)) => {
             let index = Index::of(&set);
             let roles = Roles::of_index(&index);
+            let applications = Applications::of(&index, &roles);
             let mut findings = thread::scope(|scope| {
                 scope.spawn(|| redactor.objects(index.relevant(&roles).map(|object| &object.json)));
-                rules::check(&index, &roles)
+                rules::check(&index, &roles, |redis| config.usage(&applications, redis))
             });
             releases.teach_secrets(&redactor);
+            applications.teach_secrets(&redactor);
+            listed.describe_applications(&index, &roles, &applications, config, &redactor);
             let unknowable = unknowable(&index, &roles);
             findings.extend(releases.untested.iter().chain(&unknowable).map(|Untested { subject, place, reason, .. }| {
                 Finding::not_tested(subject.clone(), format!("It was not checked: {reason}"), Some(place.clone()))
             }));
-            listed.unknown = partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)).collect();
+            listed.unknown.splice(..0, partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)));
             predicted.remarks.extend(set.remarks.iter().map(|(place, words)| redactor.text(&format!("{place}: {words}"))));
             findings
         }

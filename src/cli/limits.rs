@@ -43,6 +43,12 @@ impl LimitFlags {
         !self.no_config_limits && config.limits.values().flat_map(|limits| &limits.require).any(|name| name == event.name())
     }
 
+    /// Whether a flag or the config file limits what may be lost.
+    pub(super) fn limits_loss(&self, config: &Config) -> bool {
+        let mut entries = config.limits.values().filter(|_| !self.no_config_limits);
+        self.max_loss.is_some() || entries.any(|limits| !limits.require.is_empty() || limits.max_loss.is_some())
+    }
+
     /// Applies the limits to a finished run. The config file requires only the events that are `selected`.
     pub(super) fn enforce(&self, run: &mut Run, session: &Session, config: &Config, selected: impl Fn(Event) -> bool) {
         run.verdict.enforce(|system, redis| {

@@ -12,6 +12,7 @@ mod gate;
 mod hidden;
 mod image;
 mod images;
+mod init;
 mod keep;
 mod limits;
 mod list;
@@ -70,6 +71,7 @@ enum Command {
     Fix(fix::Fix),
     Check(check::Check),
     List(list::List),
+    Init(init::Init),
     Explain(check::Explain),
     Demo(demo::Demo),
     Mutate(mutate::Mutate),
@@ -137,6 +139,7 @@ impl Arguments {
             Command::Fix(fix) => fix.run(self).map(Into::into),
             Command::Check(check) => check.run(self).map(Into::into),
             Command::List(list) => list.run(self).map(Into::into),
+            Command::Init(init) => init.run(self).map(Into::into),
             Command::Explain(explain) => explain.run().map(|()| Exit::Conformant.into()),
             Command::Image(image) => image.run(self).map(Into::into),
             Command::Images(images::Images { action: images::Action::Ls }) => images::list(self).map(Into::into),

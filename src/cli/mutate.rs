@@ -89,11 +89,11 @@ impl Mutate {
                 && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
         });
         trials.retain(|trial| match (trial.baseline[0].event().map(|event| event.spec().needs), &trial.mutant.change) {
-            (Some(Needs::Any | Needs::OldManifests | Needs::Request), _) => {
+            (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
                 trial.system != super::what::REPLICATED || !self.what.selection().names_given().is_empty()
             }
-            // The mutants of failover fit only some manifests.
-            (Some(_), mutants::Change::Objects(change)) => {
+            // The mutants of failover and of uses fit only some manifests.
+            (_, mutants::Change::Objects(change)) if trial.baseline[0].is_generic() => {
                 session.wait_for(trial.baseline[0].subject.manifests()).is_ok_and(|set| change(&mut set.as_ref().clone()))
             }
             _ => true,

@@ -120,6 +120,7 @@ These steps combine into the scenarios of [your own features](writing-features.m
 | `{fault}` | `killed` (SIGKILL) and `terminated` (SIGTERM) restart the container. `deleted` and `force-deleted` replace the pod. `frozen` pauses the process. `isolated` cuts the pod off from the other Redis and Sentinel pods; `Redis is isolated` from clients too. A Compose service is started again, as by `docker compose up`. |
 | `{data}` | `keys` or `streams` |
 | `{amount}` | `no` or `all` |
+| `{use}` | `cache`, `queue` or `store` |
 | `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes` |
 | `{string}`, `{word}` | a text in double quotes; a word without quotes |
 

@@ -69,6 +69,10 @@ pub(super) struct Verify {
     #[arg(long)]
     strict: bool,
 
+    /// Also report what does not matter for the use of a Redis, such as the lost data of a cache.
+    #[arg(long)]
+    all_findings: bool,
+
     /// Try only this event on the Redis of a path, such as pod-deleted. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
     events: Vec<Choice>,
@@ -161,6 +165,8 @@ impl Verify {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let mut config = arguments.config()?;
         (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
+        // A limit that is not met needs its cause.
+        config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
         let what = self.what(&config);
         let selection = what.selection();
@@ -233,7 +239,11 @@ impl Verify {
 
     fn takes_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
         let mut events = scenario.tags.iter().filter_map(|tag| tag.parse::<Event>().ok());
-        if guarantee.starts_with("GEN-") {
+        if guarantee.starts_with("GEN-") && events.clone().next().is_none() {
+            // The feature of a use runs only when it is asked for.
+            let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
+            !self.what.selection().limited_by().is_empty() || self.tags.as_ref().is_some_and(is_tagged)
+        } else if guarantee.starts_with("GEN-") {
             events.any(|event| self.takes(event, config))
         } else {
             self.takes_defaults() || events.any(|event| self.allows(event))

@@ -44,10 +44,15 @@ impl ClientConfig {
 
     /// Whether the entry applies to a workload.
     pub(crate) fn is_for(&self, kind: &str, namespace: &str, name: &str) -> bool {
-        self.workload.as_deref().is_none_or(|wanted| match wanted.split_once('/') {
-            Some((scope, wanted)) => wanted == name && (scope == namespace || scope.eq_ignore_ascii_case(kind)),
-            None => wanted == name,
-        })
+        self.workload.as_deref().is_none_or(|wanted| names_workload(wanted, kind, namespace, name))
+    }
+}
+
+/// `wanted` is `NAME`, `KIND/NAME` or `NAMESPACE/NAME`.
+pub(super) fn names_workload(wanted: &str, kind: &str, namespace: &str, name: &str) -> bool {
+    match wanted.split_once('/') {
+        Some((scope, wanted)) => wanted == name && (scope == namespace || scope.eq_ignore_ascii_case(kind)),
+        None => wanted == name,
     }
 }
 

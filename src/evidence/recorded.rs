@@ -373,6 +373,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+        let began = Instant::now();
+        let result = self.inner.client_with_labels(container, labels).await;
+        self.note("client", container.namespace.as_str().into(), began, &result, |()| name(container));
+        result
+    }
+
     fn host(&self, name: &str) -> String {
         self.inner.host(name)
     }

@@ -187,6 +187,7 @@ pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         details.excerpts = places.iter().filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?))).collect();
         let findings = details.findings.iter_mut().flat_map(texts_of);
         let others = [&mut survival.reason, &mut details.stalled, &mut details.clients].into_iter().flatten();
+        let others = others.chain(details.purpose.iter_mut().map(|purpose| &mut purpose.evidence));
         causes.chain(findings).chain(others).for_each(|text| *text = clean(text));
     }
     for step in &mut result.steps {

@@ -185,7 +185,7 @@ fn scope(asked: &Request<'_>, version: &Version, systems: &BTreeSet<String>, nam
     paths.filter_map(|path| version.in_repository(path)).chain(names.values().flatten().cloned()).collect()
 }
 
-/// What is tried of the version in the current folder: what the user named, or else the systems of the config file and every other Redis that a
+/// What is tried of the version in the current folder: what the user named, or else the systems of the config file and every Redis that a
 /// changed file may belong to. Adds the charts that may have a Redis to `charts`.
 fn names_in(version: &mut Version, asked: &Request<'_>, changed: &[PathBuf], charts: &mut BTreeSet<PathBuf>) -> Result<Names, Problem> {
     version.what(asked).apply_values(&asked.config()?);
@@ -209,15 +209,11 @@ fn names_in(version: &mut Version, asked: &Request<'_>, changed: &[PathBuf], cha
             names.insert(name.clone(), sources_of(path, sources(path)));
         }
     }
-    let whole = |path: &Path| path.canonicalize().unwrap_or_else(|_| normal(&version.folder.join(path)));
     for (name, found) in &version.candidates {
         let sources = sources_of(found.path(), found.sources());
         // Plain manifests may use an object from any other folder, and cost little to read.
         let is_touched = found.kind == Kind::Manifests || changed.iter().any(|path| reads(&sources, path));
-        let is_of_a_system = systems.iter().any(|(name, system)| {
-            whole(&system.manifests) == whole(found.path()) || names.get(name).is_some_and(|of_system| sources.is_subset(of_system))
-        });
-        if !given.is_empty() || is_touched && !is_of_a_system {
+        if !given.is_empty() || is_touched {
             names.insert(name.clone(), sources);
         }
     }

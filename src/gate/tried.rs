@@ -136,7 +136,7 @@ async fn run(version: &Version, names: &[String], options: &[String], evidence: 
     let mut command = Command::new(program);
     command.arg("verify").args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
     // A comparison must not depend on timing.
-    command.args(["--no-config-limits", "--"]).args(names);
+    command.args(["--no-config-limits", "--all-findings", "--"]).args(names);
     if let Some(confinement) = &version.confinement {
         command.env_clear().envs(confinement.environment());
     }

@@ -142,7 +142,7 @@ impl Version {
         self.enter()?;
         let (config, what) = (asked.config()?, self.what(asked));
         // The programs of both versions may be those of the base.
-        let images = format!("{:?}", config.images).replace(&self.top.with_file_name("before").display().to_string(), "");
+        let images = format!("{:?}{:?}", config.images, config.uses).replace(&self.top.with_file_name("before").display().to_string(), "");
         trust::replace(self.confinement.take());
         let subject = |name: &String| {
             let is_there = if systems.contains(name) {
@@ -191,12 +191,13 @@ impl Version {
         if roles.redis.is_empty() {
             return Ok(None);
         }
-        let needed = whole.relevant(&roles);
+        let (needed, applications) = (whole.relevant(&roles), subject.applications().await);
         // Promises are compared with their places in the feature: a change there runs them.
         let hashes = format!("{:?}{:?}", needed.set.hashes(), subject.upgraded().await.map(|set| set.hashes()));
-        let content = format!("{hashes}{:?}{images}", subject.system.documents);
+        let content = format!("{hashes}{:?}{images}{}", subject.system.documents, applications.fingerprint());
+        let lines: Vec<_> = applications.connections.iter().map(|one| (&one.clients, &one.setting, &one.place)).collect();
         let places = format!("{content}{:?}", needed.set.objects.iter().map(|object| &object.places).collect::<Vec<_>>());
-        let places = format!("{places}{}", subject.releases().map(Releases::values_text).unwrap_or_default());
+        let places = format!("{places}{lines:?}{}", subject.releases().map(Releases::values_text).unwrap_or_default());
         // The folders of a run have names of their own.
         let folders = [&self.program, &self.top].map(|folder| folder.display().to_string());
         let [content, places] = [content, places].map(|text| folders.iter().fold(text, |text, folder| text.replace(folder, "")));

@@ -1,5 +1,6 @@
 //! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line and column.
 
+pub(crate) mod applications;
 mod compat;
 pub(crate) mod compose;
 mod concern;

@@ -1,8 +1,8 @@
-//! Mutants of the generic features, tried on the manifests of `mcp`; those of failover on `aikernel`.
+//! Mutants of the generic features, tried on the manifests of `mcp`; those of failover and of eviction in a cache on `aikernel`.
 
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, file, more_options, object, redis_workload, remove, set, set_in_redis, text},
+    change::{CONTAINER, claim_becomes_empty_dir, file, more_options, object, option, redis_workload, remove, set, set_in_redis, text},
 };
 use serde_json::json;
 
@@ -109,5 +109,63 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 && set(redis_workload(all), "/spec/template/spec/terminationGracePeriodSeconds", json!(1))
         }),
         killer: Killer { step: "is kept as far as the manifests promise", message: "killed before it could save" },
+    },
+    Mutant {
+        name: "restore-of-a-snapshot",
+        guarantee: "GEN-14",
+        what: "an init container restores dump.rdb, and the append-only file is on",
+        change: Change::Objects(|all| {
+            let script = "if [ -f /tmp/backup.rdb ]; then cp /tmp/backup.rdb /data/dump.rdb; fi";
+            let mounts = redis_workload(all).and_then(|redis| redis.pointer(&format!("{CONTAINER}/volumeMounts")).cloned());
+            let restore = json!({ "name": "restore", "image": "redis:7-alpine", "command": ["sh", "-c", script], "volumeMounts": mounts });
+            set(redis_workload(all), "/spec/template/spec/initContainers", json!([restore]))
+        }),
+        killer: Killer { step: "is kept as far as the manifests promise", message: "Redis ignores the dump.rdb" },
+    },
+    Mutant {
+        name: "cache-that-refuses",
+        guarantee: "GEN-15",
+        what: "maxmemory-policy noeviction: a full cache refuses writes",
+        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "allkeys-lru", "noeviction")),
+        killer: Killer { step: "cache-without-eviction", message: "would refuse writes" },
+    },
+    Mutant {
+        name: "cache-that-starts-once",
+        guarantee: "GEN-16",
+        what: "the start script fails on a lock file that the killed Redis left",
+        change: Change::Objects(|all| {
+            let script = "mkdir /data/lock && exec \"$@\"";
+            object(all, "PersistentVolumeClaim", "redis-data-pvc").is_some()
+                && set_in_redis(all, "/command", json!(["sh", "-c", script, "sh"]))
+        }),
+        killer: Killer { step: "Redis recovers within", message: "File exists" },
+    },
+    Mutant {
+        name: "queue-that-evicts-locks",
+        guarantee: "GEN-17",
+        what: "maxmemory-policy volatile-lru",
+        change: Change::Objects(|all| option(all, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])),
+        killer: Killer { step: "eviction-drops-data", message: "volatile-lru" },
+    },
+    Mutant {
+        name: "queue-with-snapshots-only",
+        guarantee: "GEN-18",
+        what: "appendonly no: a kill loses the jobs since the last snapshot",
+        change: Change::Objects(|all| option(all, "--appendonly", &["--appendonly", "no"])),
+        killer: Killer { step: "no acknowledged writes are lost", message: "lost in database" },
+    },
+    Mutant {
+        name: "store-that-evicts",
+        guarantee: "GEN-19",
+        what: "maxmemory-policy allkeys-lru",
+        change: Change::Objects(|all| option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])),
+        killer: Killer { step: "eviction-drops-data", message: "allkeys-lru" },
+    },
+    Mutant {
+        name: "store-on-an-empty-dir",
+        guarantee: "GEN-20",
+        what: "an emptyDir replaces the claim",
+        change: Change::Objects(|all| object(all, "PersistentVolumeClaim", "redis-data-pvc").is_some() && claim_becomes_empty_dir(all)),
+        killer: Killer { step: "no acknowledged writes are lost", message: "lost in database" },
     },
 ];

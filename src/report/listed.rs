@@ -1,7 +1,15 @@
 //! The reports of `list`, and what others say of a deployment.
 
 use super::{Format, Paint, Style, command_line, inert, json};
-use crate::manifest::inventory::{Candidate, Deployment, Inventory};
+use crate::{
+    config::Config,
+    manifest::{
+        Index, Roles,
+        applications::Applications,
+        inventory::{Candidate, Deployment, Inventory},
+    },
+    redact::Redactor,
+};
 use serde::Serialize;
 use std::fmt::Write as _;
 
@@ -20,6 +28,12 @@ pub(crate) struct Listed {
     /// The settings that the manifests do not show, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unknown: Vec<String>,
+    /// What each Redis is used for, with the evidence.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) uses: Vec<String>,
+    /// The connections to addresses outside the manifests.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) external: Vec<String>,
     command: String,
 }
 
@@ -42,7 +56,28 @@ impl Listed {
             same: same.iter().map(Candidate::name).collect(),
             untested,
             unknown: Vec::new(),
+            uses: Vec::new(),
+            external: Vec::new(),
             command: command_line(["verify"].into_iter().chain(arguments.iter().chain(options).map(String::as_str))),
+        }
+    }
+
+    /// Adds the use of each Redis, and the connections that are external or partly unknown.
+    pub(crate) fn describe_applications(
+        &mut self,
+        set: &Index<'_>,
+        roles: &Roles,
+        applications: &Applications,
+        config: &Config,
+        redactor: &Redactor,
+    ) {
+        let uses =
+            roles.redis.iter().filter_map(|redis| Some((set.get(&redis.server.id.workload)?, config.usage(applications, redis).purpose?)));
+        self.uses = uses.map(|(redis, purpose)| redactor.text(&format!("{} is {purpose}", redis.subject()))).collect();
+        for connection in &applications.connections {
+            let named = |what: &str| redactor.text(&format!("{} of {}: {what}", connection.setting, connection.client()));
+            self.unknown.extend(connection.unknown.as_deref().map(named));
+            self.external.extend(connection.is_external.then(|| named(&connection.address)));
         }
     }
 

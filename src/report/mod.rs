@@ -1,5 +1,6 @@
 //! Shows the progress and the verdict of a run, in each format. It decides nothing.
 
+mod applications;
 mod capacity;
 mod causes;
 mod caveats;

@@ -1,6 +1,8 @@
 //! The reports of `check`.
 
-use super::{Format, Listed, Paint, Style, diagnostic, findings, html, inert, json, junit, remarks, style::plural};
+use super::{
+    Format, Listed, Paint, Style, applications::first_lines, diagnostic, findings, html, inert, json, junit, remarks, style::plural,
+};
 use crate::verdict::{Ending, Exit, Reported, finding::Severity};
 use std::{collections::BTreeSet, fmt::Write as _};
 
@@ -70,7 +72,9 @@ fn text(predicted: &Predicted, style: &Style) -> String {
         let same =
             Some(deployment.same.join(", ")).filter(|same| !same.is_empty()).map(|same| format!(" · same Redis in {}", inert(&same)));
         let _ = writeln!(out, "{} · {}{}", deployment.title(style), predicted.counts(Some(&deployment.name)), same.unwrap_or_default());
-        out.extend(deployment.unknown.iter().map(|unknown| format!("  unknown: {}\n", inert(unknown))));
+        for (name, lines) in [("use", &deployment.uses), ("unknown", &deployment.unknown), ("external", &deployment.external)] {
+            out.extend(first_lines(lines.clone(), predicted.verbose).iter().map(|line| format!("  {name}: {}\n", inert(line))));
+        }
     }
     if !predicted.deployments.is_empty() {
         out.extend(predicted.without_redis.iter().map(|line| format!("{}\n", inert(line))));

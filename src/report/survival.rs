@@ -161,10 +161,11 @@ pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
     }
 }
 
-/// How clients connected to this Redis.
-pub(super) fn clients(redis: &Survivals<'_>) -> Option<String> {
+/// How clients and applications connected to this Redis.
+pub(super) fn clients(redis: &Survivals<'_>) -> Vec<String> {
     let ways: BTreeSet<&str> = redis.results.values().filter_map(|result| result.details.clients.as_deref()).collect();
-    (!ways.is_empty()).then(|| in_its_words(redis, &format!("Clients connected through {}.", Vec::from_iter(ways).join(" or "))))
+    let own = (!ways.is_empty()).then(|| format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")));
+    own.into_iter().chain(super::applications::lines(redis)).map(|line| in_its_words(redis, &harmless(&line))).collect()
 }
 
 /// Names the events that a default run leaves out.
@@ -227,7 +228,7 @@ pub(super) fn text(run: &Run, style: &Style, verbose: bool) -> String {
                 let _ = writeln!(out, "    - {}", wrapped(&line, 6, room));
             }
         }
-        if let Some(clients) = clients(&redis) {
+        for clients in clients(&redis) {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, wrapped(&clients, 2, room)));
         }
     }

@@ -4,24 +4,30 @@
 mod tests;
 
 use crate::{
-    manifest::{Index, Object, Roles, roles::Sentinel},
-    rules::{Facts, Rule, add, explanation::Explanation},
+    manifest::{
+        Index, Object, Roles,
+        applications::Usage,
+        roles::{Redis, Sentinel},
+    },
+    rules::{Facts, Rule, add, explanation::Explanation, of_connections, uses},
     survival::Severity,
     verdict::finding::Finding,
 };
 use serde_json::Value;
 
 /// The predictions for each Redis of a set.
-pub(crate) fn check(set: &Index<'_>, roles: &Roles) -> Vec<Finding> {
+pub(crate) fn check(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Usage) -> Vec<Finding> {
     let mut all = Vec::new();
     for redis in roles.redis.iter().filter(|redis| redis.server.replicas != Some(0)) {
-        let (facts, mut findings) = (Facts { set, roles, redis }, Vec::new());
+        let (facts, mut findings) = (Facts { set, roles, redis, usage: &usage(redis) }, Vec::new());
         for rule in Rule::all() {
             for explanation in (rule.predict)(&facts).into_iter().chain((rule.check)(&facts)) {
                 let severity = if explanation.certain { Severity::Error } else { Severity::Warning };
                 add(&mut findings, Finding { severity, ..explanation.predicted().into_finding(rule, "") });
             }
         }
+        uses::apply(&facts, &mut findings);
+        findings.extend(of_connections(&facts, None));
         findings.iter_mut().for_each(|finding| facts.reword(finding));
         all.extend(findings);
     }

@@ -3,6 +3,7 @@
 use crate::{
     manifest::{
         Container, Index, Object, Place, Roles, Workload,
+        applications::Usage,
         compose::in_compose_words,
         roles::{self, Server, Setting},
     },
@@ -20,6 +21,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) roles: &'a Roles,
     /// The Redis under test.
     pub(crate) redis: &'a roles::Redis,
+    pub(crate) usage: &'a Usage,
 }
 
 impl<'a> Facts<'a> {

@@ -2,6 +2,7 @@
 
 mod causes;
 mod checks;
+mod connections;
 mod consequences;
 mod context;
 mod explanation;
@@ -14,6 +15,7 @@ mod repairs;
 mod start;
 #[cfg(test)]
 mod tests;
+mod uses;
 
 use crate::{
     manifest::{Edit, Place},
@@ -27,10 +29,12 @@ use crate::{
 };
 pub(crate) use causes::{Exposure, meant_setting};
 pub(crate) use checks::check;
+pub(crate) use connections::of_connections;
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
 pub(crate) use repairs::repair;
 pub(crate) use start::repair_yaml;
+pub(crate) use uses::tolerates_loss;
 
 /// One cause.
 struct Rule {
@@ -70,7 +74,7 @@ impl Rule {
     };
 
     fn all() -> impl Iterator<Item = &'static Self> {
-        causes::RULES.iter().chain([&Self::UNKNOWN, &start::RULE])
+        causes::RULES.iter().chain(connections::RULES).chain([&Self::UNKNOWN, &start::RULE])
     }
 }
 
@@ -104,7 +108,7 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
             add(&mut findings, finding)
         };
         let finding = &mut findings[index];
-        finding.severity = finding.severity.max(context.symptom.severity);
+        finding.severity = finding.severity.max(uses::severity(context));
         push_new(&mut finding.evidence, context.symptom.text.clone());
         explained.push((context, index));
     }
@@ -124,6 +128,8 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
             }
         }
     }
+    uses::apply(facts, &mut findings);
+    findings.extend(of_connections(facts, Some(observation)));
     findings.iter_mut().for_each(|finding| facts.reword(finding));
     Diagnosis { findings, causes }
 }

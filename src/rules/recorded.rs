@@ -1,7 +1,7 @@
 //! Tests the checker and the rules on the observations that `ci/record-survival` recorded.
 
 use crate::{
-    manifest::{Index, ManifestSet, Roles},
+    manifest::{Index, ManifestSet, Roles, applications::Usage},
     rules::{Facts, diagnose},
     survival::{Capacity, Severity, check::check, observation::Observation, topology::Expected, view::State},
 };
@@ -21,8 +21,12 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
         let (set, observation) = (ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"), recorded(name, event));
         let (roles, checked) = (Roles::of(&set), check(&observation));
         assert!(checked.undecided.is_none() && fate.split(' ').any(|fate| checked.fate.to_string() == fate), "{case}: {checked:#?}");
-        let mut findings =
-            diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0] }, &observation, &checked.symptoms).findings;
+        let mut findings = diagnose(
+            &Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() },
+            &observation,
+            &checked.symptoms,
+        )
+        .findings;
         let worst = findings.iter().map(|finding| finding.severity).max();
         findings.retain(|finding| Some(finding.severity) == worst);
         assert_eq!(findings.iter().map(|finding| finding.id.as_str()).collect::<String>(), id, "{case}: {findings:#?}");
@@ -116,7 +120,9 @@ async fn a_failover_that_passes_by_luck_warns_of_the_fixed_master() {
     for (name, warns) in [("down-is-readiness", true), ("control-sentinel", false)] {
         let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
         let roles = Roles::of(&set);
-        let findings = diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0] }, &passed, &[]).findings;
+        let findings =
+            diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() }, &passed, &[])
+                .findings;
         assert_eq!(findings.iter().any(|finding| finding.id == "second-master"), warns, "{name}");
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     manifest::{
         Edit, Index, ManifestSet, Place, Roles,
+        applications::Applications,
         roles::{Monitor, Runs, Server, server_commands, with_arguments},
     },
     rules::{Facts, Rule},
@@ -70,7 +71,11 @@ fn of_rule(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
     let is_of_a_redis = roles.redis.iter().any(|redis| is_subject(&redis.server));
     let is_meant = |server: &Server| if is_of_a_redis { is_subject(server) } else { finding.subject.contains(&namespace(server)) };
     let mut meant = roles.redis.iter().filter(|redis| is_meant(&redis.server) || !finding.subject.contains('/'));
-    meant.find_map(|redis| repair(&Facts { set, roles: &roles, redis }, finding).filter(|edits| !edits.is_empty()))
+    let applications = Applications::of(set, &roles);
+    meant.find_map(|redis| {
+        repair(&Facts { set, roles: &roles, redis, usage: &applications.usage(redis, None, false) }, finding)
+            .filter(|edits| !edits.is_empty())
+    })
 }
 
 impl Facts<'_> {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    manifest::{Index, ManifestSet, Roles, pointer},
+    manifest::{Index, ManifestSet, Roles, applications::Usage, pointer},
     survival::view::{Problem, ProblemKind as Kind},
 };
 use rstest::rstest;
@@ -79,7 +79,7 @@ fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding
     let severity = |kind| if kinds.last() == Some(kind) { Severity::Error } else { Severity::Warning };
     let symptoms: Vec<_> = kinds.iter().map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() }).collect();
     diagnose(
-        &Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0] },
+        &Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() },
         &serde_json::from_value(observation).unwrap(),
         &symptoms,
     )

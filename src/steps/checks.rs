@@ -95,7 +95,8 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     }
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     world.stage.redis()?;
-    let mut findings: Vec<Finding> = rules::check(&Index::of(&set), &roles);
+    let applications = world.stage.applications()?;
+    let mut findings: Vec<Finding> = rules::check(&Index::of(&set), &roles, |redis| world.stage.usage(&applications, redis));
     let run = world.engine.run.as_ref().filter(|run| run.observation.borrow().event.is_some());
     let (has_fault, is_observed) = (run.is_some(), run.is_some_and(|run| run.ledger(false).acknowledged() > 0));
     if is_observed {

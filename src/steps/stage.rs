@@ -19,7 +19,11 @@ mod stand_ins;
 use crate::{
     case::{Case, Places},
     evidence::{Evidence, Recorded, diagnose},
-    manifest::{ManifestSet, ObjectKey, Roles},
+    manifest::{
+        ManifestSet, ObjectKey, Roles,
+        applications::{Applications, Usage, Use},
+        roles::Redis,
+    },
     steps::{Failure, Step},
     target::{Applied, ContainerRef, Target},
     wait::{Look, Until},
@@ -47,6 +51,10 @@ pub(in crate::steps) struct Stage {
     pub(in crate::steps) doubt: Option<String>,
     /// The roles of its containers, found at the first use.
     roles: OnceCell<Arc<Roles>>,
+    /// Those of the whole manifests, if the set holds only what Redis needs.
+    applications: Option<Arc<Applications>>,
+    /// The use that a step has stated.
+    pub(in crate::steps) stated_use: Option<Use>,
     applied: Option<Applied>,
     /// The case's mutant has changed something.
     pub(in crate::steps) mutated: bool,
@@ -75,6 +83,8 @@ impl Stage {
             stand_ins: stand_ins::StandIns::default(),
             doubt: None,
             roles: OnceCell::new(),
+            applications: None,
+            stated_use: None,
             applied: None,
             mutated: false,
             is_complete: false,
@@ -130,6 +140,24 @@ impl Stage {
     pub(in crate::steps) fn roles(&self) -> Step<Arc<Roles>> {
         let set = self.set()?;
         Ok(Arc::clone(self.roles.get_or_init(|| Arc::new(Roles::of(&set)))))
+    }
+
+    pub(in crate::steps) fn applications(&self) -> Step<Arc<Applications>> {
+        let applications = match &self.applications {
+            Some(applications) => Arc::clone(applications),
+            None => Arc::new(Applications::of_set(self.written()?.as_ref())),
+        };
+        applications.teach_secrets(self.evidence.redactor());
+        Ok(applications)
+    }
+
+    /// What the applications do with a Redis. A feature says itself what matters, so only a step states a use for it.
+    pub(in crate::steps) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
+        if self.case.event().is_some() {
+            return self.case.subject.config.usage(applications, redis);
+        }
+        let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);
+        applications.usage(redis, self.stated_use.filter(|_| is_under_test), false)
     }
 
     /// Where it runs, made at the first call.

@@ -1,6 +1,7 @@
 //! The typed parameters of steps.
 
 use crate::{
+    manifest::applications,
     survival::run::{self, FaultKind},
     traffic::Kind,
 };
@@ -8,12 +9,13 @@ use cucumber::Parameter;
 use std::{str::FromStr, time};
 
 /// The name and the pattern of each parameter.
-pub(super) const PARAMETERS: [(&str, &str); 5] = [
+pub(super) const PARAMETERS: [(&str, &str); 6] = [
     (Victim::NAME, Victim::REGEX),
     (Fault::NAME, Fault::REGEX),
     (Data::NAME, Data::REGEX),
     (Amount::NAME, Amount::REGEX),
     (Duration::NAME, Duration::REGEX),
+    (Use::NAME, Use::REGEX),
 ];
 
 /// Streams with a group, and with entries that were delivered and never acknowledged.
@@ -43,6 +45,12 @@ macro_rules! one_of {
         }
     };
 }
+
+one_of!(Use(applications::Use) = "use" {
+    "cache" => applications::Use::Cache,
+    "queue" => applications::Use::Queue,
+    "store" => applications::Use::Store,
+});
 
 one_of!(Victim(run::Victim) = "victim" {
     "Redis" => run::Victim::Redis,

@@ -35,6 +35,8 @@ pub(crate) struct Observation {
     pub(crate) faults: Vec<Fault>,
     pub(crate) shards: Vec<Shard>,
     pub(crate) services: Vec<ServiceSample>,
+    /// The applications' connections, before the event and after it.
+    pub(crate) connections: Vec<Attempt>,
     /// The end of each log, oldest container first. Includes deleted pods.
     pub(crate) logs: Vec<Log>,
     /// Kubernetes events of type `Warning`, and `Killing` events.
@@ -249,6 +251,47 @@ pub(crate) struct ServiceSample {
     pub(crate) connections: usize,
     /// The connections that got `READONLY`.
     pub(crate) read_only: usize,
+}
+
+/// One try of an application's connection.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Attempt {
+    /// An index into the connections of this Redis.
+    pub(crate) connection: usize,
+    /// The workloads that have it.
+    pub(crate) clients: Vec<String>,
+    /// `REDIS_URL`.
+    pub(crate) setting: String,
+    pub(crate) address: String,
+    pub(crate) after_event: bool,
+    pub(crate) result: Reach,
+    /// The error, or what is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Reach {
+    Works,
+    /// Its address is outside the manifests.
+    External,
+    NotTried,
+    /// The manifests show that it fails, and it was not tried.
+    Faulty,
+    Unresolved,
+    Unreachable,
+    LoginRefused,
+    /// It sends a password to a Redis that has none.
+    NeedlessPassword,
+    ReadOnly,
+    Refused,
+}
+
+impl Reach {
+    pub(crate) fn fails(self) -> bool {
+        !matches!(self, Self::Works | Self::External | Self::NotTried)
+    }
 }
 
 /// The end of the log of one run of a container.

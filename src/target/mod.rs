@@ -311,6 +311,11 @@ pub trait Target: Send + Sync {
     /// A client pod in the namespace, ready, whose container has this program at `/usr/local/bin/redis-conformance`; made at the first call.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError>;
 
+    /// Another client pod, with this name and only these labels, so that network policies take it for an application. The caller deletes it.
+    async fn client_with_labels(&self, container: &ContainerRef, _labels: &Value) -> Result<(), TargetError> {
+        Err(Unsupported { capability: Capability::NetworkPolicies, reason: format!("it cannot start {container}") }.into())
+    }
+
     /// The name under which a client pod here reaches what the manifests call by that host: namespaces may have other names.
     fn host(&self, name: &str) -> String {
         name.to_owned()

@@ -20,11 +20,11 @@ mod strings;
 mod workload;
 mod writing;
 
-pub(crate) use agent::was_not_sent;
 pub use agent::{
     NOBODYS,
     wire::{Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing, Tally, Tls, Value, Verify, WriteKind},
 };
+pub(crate) use agent::{is_unresolved, was_not_sent};
 pub use client::{Client, Holding, HttpAnswer, HttpRequest};
 pub use comparison::{Comparison, Difference, Loss};
 pub use endpoint::{ClientCertificate, ClusterRoute, Endpoint, NotAnEndpoint, Secret, Sentinels};

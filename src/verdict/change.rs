@@ -9,7 +9,8 @@ use crate::{
     manifest::{Place, compose::in_compose_words},
     survival::{
         Event, OLD_DO_NOT_RUN,
-        events::{Fills, Master, Replacement, Traits},
+        events::{Fills, Master, Needs, Replacement, Traits},
+        observation::Reach,
     },
 };
 use serde::Serialize;
@@ -186,6 +187,8 @@ struct Seen {
     errors: Vec<String>,
     /// The ids of the warnings among them that the run proved.
     observed: Vec<String>,
+    /// Each client with the setting of a connection, and whether every try of it worked. Those that were not tried are missing.
+    connections: BTreeMap<(String, String), bool>,
     /// One of them says that something was not tested.
     untested: bool,
     /// Redis did not start at all, so no event was tried.
@@ -297,6 +300,8 @@ impl Changes {
                 let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
                 let syncs_less = shows(&seen, "appendfsync-no") && old.is_some_and(|old| shows(old, "appendfsync-everysec"));
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
+                let is_broken = |(key, works): (_, &bool)| !works && old.is_some_and(|old| old.connections.get(key) == Some(&true));
+                let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) { Turn::Worse } else { turn };
                 let mut findings: Vec<usize> = seen.findings.iter().map(|index| indices[*index]).collect();
                 let is_untested = seen.unstarted && Turn::BAD.contains(&turn);
                 findings.extend(is_untested.then(|| self.call_untested(system, &seen, &findings)));
@@ -469,7 +474,13 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             // The result of a stalled machine says nothing about the change.
             let is_broken = result.standing == Standing::Broken;
             let reason = result.reason.or(result.details.stalled.as_deref().filter(|_| is_broken));
-            let optional = event.spec().needs.has_several_pods() || event.is_on_request();
+            let optional = event.spec().needs.has_several_pods() || event.is_on_request() || event.spec().needs == Needs::Restore;
+            let mut connections = BTreeMap::new();
+            for attempt in result.details.connections.iter().filter(|attempt| attempt.result == Reach::Works || attempt.result.fails()) {
+                for client in &attempt.clients {
+                    *connections.entry((client.clone(), attempt.setting.clone())).or_insert(true) &= !attempt.result.fails();
+                }
+            }
             let proven = || own().filter(|finding| finding.basis == Basis::Observed);
             all.push(Seen {
                 key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),
@@ -481,6 +492,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
                 untested: own().any(|finding| finding.severity == Severity::Untested),
                 unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
                 accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
+                connections,
                 findings,
                 optional,
                 event: Some(*event),
@@ -509,6 +521,7 @@ fn found(verdict: &Verdict) -> Vec<Seen> {
             findings: Vec::new(),
             errors: Vec::new(),
             observed: Vec::new(),
+            connections: BTreeMap::new(),
             untested: false,
             unstarted: false,
             accepted: false,

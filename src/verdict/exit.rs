@@ -207,7 +207,10 @@ impl Verdict {
         }
         let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
         let losing = self.events().map(|(_, survival)| survival).filter(|survival| survival.loses_earlier_writes());
-        let lost = match losing.map(|survival| survival.event).min() {
+        let lost = match losing.clone().map(|survival| survival.event).min() {
+            Some(_) if losing.clone().all(|survival| survival.details.may_lose_data) => {
+                Some("writes are lost, which passes because Redis is used as a cache".to_owned())
+            }
             Some(event) => Some(format!(
                 "writes are lost, which passes because the manifests do not promise to keep them at these events (to fail on it, add --require {event})"
             )),

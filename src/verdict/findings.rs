@@ -134,7 +134,7 @@ impl ScenarioResult {
         let mut all = survival.details.findings.clone();
         if self.outcome.standing() == Standing::Broken {
             all.retain(|finding| finding.severity == Severity::Warning);
-        } else if all.is_empty() && (failed || survival.loses()) {
+        } else if all.is_empty() && (failed || survival.loses() && !survival.details.may_lose_data) {
             all.extend(survival.causes.iter().map(|cause| derived(&cause.text, cause.place.clone())));
         }
         if failed && all.iter().all(|finding| finding.severity != Severity::Error) {

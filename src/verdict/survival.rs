@@ -4,8 +4,11 @@ use super::{
     Reported, ScenarioResult, Standing, Verdict,
     finding::{Finding, Severity},
 };
-use crate::manifest::Place;
 pub use crate::survival::{Capacity, Event, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
+use crate::{
+    manifest::{Place, applications::Purpose},
+    survival::observation::Attempt,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -94,6 +97,15 @@ pub struct Details {
     /// How clients connected: `Service redis`, `the Sentinels`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<String>,
+    /// The tries of the applications' connections.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) connections: Vec<Attempt>,
+    /// What the Redis is used for, if that is known.
+    #[serde(rename = "use", skip_serializing_if = "Option::is_none")]
+    pub(crate) purpose: Option<Purpose>,
+    /// Lost data is no finding for that use.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_lose_data: bool,
     /// Evidence that the machine stalled, so that the times are too long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled: Option<String>,

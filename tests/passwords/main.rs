@@ -42,7 +42,8 @@ fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exi
 }
 
 #[rstest]
-#[case::path("verify k8s --event container-killed", 0)]
+// The client in `k8s` has another password than Redis.
+#[case::path("verify k8s --event container-killed", 1)]
 #[case::compose("verify compose --event container-killed", 0)]
 #[case::helm("verify chart --values production.yaml --event container-killed", 0)]
 #[case::system("verify shop", 1)]

@@ -177,6 +177,21 @@ fn failovers_capacity_and_evidence_still_have_their_fields() {
 }
 
 #[test]
+fn uses_and_connections_still_have_their_fields() {
+    let results = "works external not-tried faulty unresolved unreachable login-refused needless-password read-only refused";
+    let attempt = |result| json!({"connection": 0, "clients": ["web"], "setting": "URL", "address": "redis", "after_event": true, "result": result, "reason": "why"});
+    for (kind, origin) in [("cache", "stated"), ("queue", "client"), ("store", "settings")] {
+        let released = json!({
+            "redis": "Deployment shop/redis", "container": "redis", "event": "backup-restored", "fate": "keeps", "acknowledged": 3,
+            "lost": 0, "causes": [], "pods": {}, "use": {"kind": kind, "origin": origin, "evidence": "why"}, "may_lose_data": true,
+            "connections": results.split(' ').map(attempt).collect::<Vec<_>>(),
+        });
+        let written = json!(serde_json::from_value::<redis_conformance::verdict::survival::Survival>(released.clone()).expect("a result"));
+        assert_eq!(released.as_object().expect("an object").iter().find(|(name, value)| written[name] != **value), None);
+    }
+}
+
+#[test]
 fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
     use redis_conformance::verdict::survival::Survival;
 

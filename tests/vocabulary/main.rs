@@ -178,3 +178,16 @@ fn a_mistyped_step_gets_a_hint_before_anything_starts() {
     );
     assert_eq!(scenario["steps"], json!([]));
 }
+
+#[test]
+fn an_application_is_tried_with_its_own_address() {
+    let compose = |host: &str| {
+        let (file, text) = in_compose(AOF);
+        let web = format!("  web:\n    image: registry.example.org/web:1\n    environment: [REDIS_URL=redis://{host}:6379]\nvolumes:\n");
+        (file, text.replace("\nvolumes:\n", &format!("\n{web}")))
+    };
+    Report::of("applications", compose("redis"), &[]).stands(&["holds", "holds"]);
+    let report = Report::of("applications", compose("redis-master"), &["--guarantee", "APP-2"]);
+    report.stands(&["violated"]);
+    report.finds("client-host-not-found", &compose("redis-master").1, "REDIS_URL");
+}

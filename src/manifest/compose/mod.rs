@@ -1,6 +1,7 @@
 //! Docker Compose files as manifest sets: each service becomes a Deployment, and a Service under its name. It runs no container.
 
 mod merge;
+mod network;
 mod paths;
 mod port;
 mod resolve;
@@ -32,6 +33,7 @@ pub(super) use paths::{chosen_by_env, is_named_for_compose, needs_a_base, only_c
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
 use serde_json::{Value, json};
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
@@ -184,11 +186,21 @@ impl Project {
     fn into_set(self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
         let (mut set, mut untested) = (ManifestSet { remarks, ..ManifestSet::default() }, Vec::new());
         for (name, service) in map(&self.model, "/services") {
-            if text(service, "/image").is_empty() {
-                untested.extend(self.leave_out(name, service, &mut set));
-                continue;
+            let mut service = Cow::Borrowed(service);
+            if text(&service, "/image").is_empty() {
+                let reason = self.leave_out(name, &service, &mut set);
+                let is_client = reason.is_none() && self.names_a_redis(&service);
+                untested.extend(reason);
+                if !is_client {
+                    continue;
+                }
+                // Only its connections are read. No registry has this name, and it gets no container.
+                let built = service.to_mut();
+                (built["image"], built["deploy"]) = (json!(format!("built.invalid/{}", allowed(name))), json!({ "replicas": 0 }));
             }
-            let (objects, remarks) = Pod::of(&self, name, service, self.place(name, "", ""));
+            let service = service.as_ref();
+            let (mut objects, remarks) = Pod::of(&self, name, service, self.place(name, "", ""));
+            self.describe_network(name, service, &mut objects[0]);
             set.objects.extend(objects);
             set.remarks.extend(remarks.into_iter().filter(|_| is_redis_service(name, service)));
         }

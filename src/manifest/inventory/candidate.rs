@@ -92,6 +92,11 @@ impl Candidate {
         }
     }
 
+    /// Whether [`Self::path`] alone gives the same objects.
+    pub(crate) fn is_one_path(&self) -> bool {
+        self.paths.len() == 1 || self.paths.first().is_some_and(|first| first == self.path())
+    }
+
     pub(crate) fn name(&self) -> String {
         argument(self.path())
     }

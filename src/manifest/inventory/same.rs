@@ -1,7 +1,7 @@
 //! Decides whether two overlays give the same Redis, so that it runs once.
 
 use super::{Deployment, Kind};
-use crate::manifest::{Index, Object, Roles, Untested, json::map};
+use crate::manifest::{Index, Object, Roles, Untested, applications::Applications, json::map};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-/// A hash of what Redis needs, without its clients and without the namespace and the labels that an overlay gives to everything.
+/// A hash of what Redis needs, without its clients but for their faults, and without the namespace and the labels that an overlay gives to everything.
 pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested]) -> String {
     let servers: HashSet<_> = roles.servers().map(|server| &server.id.workload).collect();
     let clients: HashSet<_> = roles.clients.iter().map(|client| &client.id.workload).filter(|key| !servers.contains(key)).collect();
@@ -29,7 +29,10 @@ pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested
         }
         json.to_string().replace(&format!(r#""namespace":"{namespace}""#), "").replace(&format!(".{namespace}."), "..")
     };
-    let texts: BTreeSet<String> = objects.iter().map(text).chain(untested.iter().map(|one| one.fingerprint.clone())).collect();
+    let texts = objects.iter().map(text).chain(untested.iter().map(|one| one.fingerprint.clone()));
+    let connections = Applications::of(index, roles).connections;
+    let faults = connections.iter().filter_map(|connection| Some(format!("{:?}{}", connection.fault.as_ref()?.kind, connection.place)));
+    let texts: BTreeSet<String> = texts.chain(faults).collect();
     format!("{:x}", Sha256::digest(texts.into_iter().collect::<String>()))
 }
 

@@ -13,8 +13,20 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Folders with other people's code, or with input for tests.
-const FOREIGN: [&str; 7] = ["node_modules", "site-packages", "testdata", ".venv", ".terraform", ".cache", ".history"];
+/// Folders with other people's code, with input for tests, or with manifests that are no longer deployed.
+const FOREIGN: [&str; 11] = [
+    "node_modules",
+    "site-packages",
+    "testdata",
+    "_archive",
+    "_archived",
+    ".archive",
+    ".archived",
+    ".venv",
+    ".terraform",
+    ".cache",
+    ".history",
+];
 
 /// The tree, and those of its files that git ignores. Ignored folders are not entered; hidden ones only in the root of a repository.
 pub(super) fn walk(top: &Path, is_root: bool) -> Result<(Tree, HashSet<PathBuf>), ManifestError> {

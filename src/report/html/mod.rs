@@ -239,7 +239,7 @@ fn survivals(run: &Run) -> Markup {
                         td.quiet { (row.down.unwrap_or_default()) }
                     }
                 } }
-                @if let Some(clients) = survival::clients(&redis) { p.quiet { (clients) } }
+                @for clients in survival::clients(&redis) { p.quiet { (clients) } }
                 @if let Some(events) = survival::not_run(run) { p.quiet { (events) } }
             }
         }

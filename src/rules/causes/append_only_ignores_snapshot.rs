@@ -1,6 +1,9 @@
-//! A change turns on the append-only file, and Redis starts without its snapshot.
+//! Redis starts without its snapshot: a change turns on the append-only file, or a restore brings only a snapshot.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::events::Needs,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "append-only-ignores-snapshot",
@@ -9,10 +12,23 @@ pub(super) const RULE: Rule = Rule {
     fix: "Before the rollout, run `CONFIG SET appendonly yes` on every Redis. Wait until `INFO persistence` shows 0 for \
         `aof_rewrite_in_progress` and `aof_rewrite_scheduled`.",
     confirm,
+    check,
+    example: Some([
+        "pod: {initContainers: [{name: restore, image: busybox, command: [cp, /backup/latest.rdb, /data/dump.rdb], volumeMounts: [{name: data, mountPath: /data}]}]}",
+        "pod: {initContainers: [{name: restore, image: busybox, command: [cp, /backup/latest.rdb, /data/dump.rdb], volumeMounts: [{name: data, mountPath: /data}]}]}\nredis.conf: appendonly no",
+    ]),
     ..Rule::UNKNOWN
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if context.observation.event?.spec().needs == Needs::Restore {
+        let shard = context.shard()?;
+        return ignores_backup(
+            context.facts,
+            shard.persistence.append_only,
+            shard.config.get("dbfilename").map_or("dump.rdb", String::as_str),
+        );
+    }
     let (old, new) = context.upgraded_shard()?;
     if old.persistence.append_only || !new.persistence.append_only {
         return None;
@@ -22,4 +38,21 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         "Redis started empty: the change turns on appendonly, so it ignores the snapshot unless `CONFIG SET appendonly yes` has run before";
     let place = context.facts.setting_or_mention(context.new_server(), "appendonly");
     Some(context.explain(why).at(place).quote(logs::find(log, &["Creating AOF base file"])))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    ignores_backup(facts, facts.persistence()?.0, facts.known("dbfilename", "dump.rdb")?).map(|explanation| explanation.certain_if(true))
+}
+
+fn ignores_backup(facts: &Facts<'_>, append_only: bool, snapshot: &str) -> Option<Explanation> {
+    let restore = facts.usage.restore.as_ref().filter(|restore| !restore.converts)?;
+    let (setting, why, fix) = if append_only {
+        let fix = "After the copy, let the restore start `redis-server --appendonly no`, run `CONFIG SET appendonly yes`, wait for the rewrite, and shut it down.";
+        ("appendonly", "appendonly is on, so it loads only the append-only file".to_owned(), fix.to_owned())
+    } else {
+        (snapshot != restore.file)
+            .then(|| ("dbfilename", format!("its dbfilename is {snapshot}"), format!("Restore the backup as {snapshot}.")))?
+    };
+    let explanation = facts.warn_of(setting, format!("Redis ignores the {} that {} restores: {why}", restore.file, restore.by));
+    Some(Explanation { evidence: vec![format!("the restore is at {}", restore.place)], ..explanation.fix(fix) })
 }

@@ -46,7 +46,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (data, container) = (&facts.redis.data, facts.container(&facts.redis.server)?);
     let (append_only, saves) = facts.persistence().filter(|_| data.volume == Volume::Container && facts.redis.unknown_dir.is_none())?;
     let Some(mount) = claim_mount(facts) else {
-        return append_only.then(|| facts.warn(format!("the append-only file goes with the container: {} is on no volume", data.dir)));
+        let what = if append_only { "the append-only file" } else { "the data" };
+        let matters = append_only || facts.usage.needs_data() && !facts.redis.replicates;
+        return matters.then(|| facts.warn(format!("{what} goes with the container: {} is on no volume", data.dir)));
     };
     let explanation = facts.warn(format!("the claim keeps nothing: the data directory {} is on no volume", data.dir));
     // Only the official images are known to start in /data.

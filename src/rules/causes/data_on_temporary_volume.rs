@@ -48,13 +48,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let data = &facts.redis.data;
+    let append_only = facts.persistence()?.0;
+    let what = if append_only { "the append-only file" } else { "the data" };
     let is_temporary = matches!(data.volume, Volume::EmptyDir { .. })
         && facts.redis.unknown_dir.is_none()
-        && facts.persistence()?.0
+        && (append_only || facts.usage.needs_data())
         && !facts.redis.replicates;
-    is_temporary.then(|| {
-        facts.warn(format!("the append-only file goes with the pod: {} is on a temporary volume", data.dir)).at(data.place.clone())
-    })
+    is_temporary.then(|| facts.warn(format!("{what} goes with the pod: {} is on a temporary volume", data.dir)).at(data.place.clone()))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -1,4 +1,4 @@
-//! A full Redis evicts keys that have no expiry.
+//! A full Redis evicts keys that are meant to be kept.
 
 use crate::{
     manifest::Edit,
@@ -9,13 +9,14 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "eviction-drops-data",
-    explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. That suits a cache, but not a store.",
-    fix: "Set `maxmemory-policy noeviction`, so that a full Redis refuses writes. With `volatile-lru` it evicts only keys that expire.",
+    explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. With a `volatile` one it deletes keys \
+        that expire, such as locks and sessions. That suits a cache, but not a queue or a store.",
+    fix: "Set `maxmemory-policy noeviction`, so that a full Redis refuses writes.",
     predict,
     confirm,
     example: Some([
         "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
-        "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy volatile-lru",
+        "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy noeviction",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -29,14 +30,28 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(explanation.at(context.facts.setting_or_mention(context.server(), "maxmemory-policy")))
 }
 
-/// Only an append-only file on a lasting volume shows that the data is meant to be kept.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let (redis, server) = (facts.redis, &facts.redis.server);
-    let is_store =
-        server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod() && redis.maxmemory().flatten().is_some();
-    let policy = server.config.value("maxmemory-policy").filter(|policy| is_store && policy.starts_with("allkeys"));
-    let why = policy.map(|policy| format!("a full Redis would evict data that it persists: the policy is {policy}"));
-    Vec::from_iter(why.map(|why| facts.warn_of("maxmemory-policy", why).of_event(Event::MemoryFull)))
+    // Without a known use, only an append-only file on a lasting volume shows that the data is meant to be kept.
+    let persists = server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
+    let why = match evicting_policy(facts).filter(|_| !super::cache_and_queue_share_redis::is_shared(facts)) {
+        Some(policy) if facts.usage.needs_data() => format!("a full Redis would evict data that its clients need: the policy is {policy}"),
+        Some(policy) if persists && policy.starts_with("allkeys") => {
+            format!("a full Redis would evict data that it persists: the policy is {policy}")
+        }
+        _ => return Vec::new(),
+    };
+    vec![facts.warn_of("maxmemory-policy", why).of_event(Event::MemoryFull)]
+}
+
+/// The policy, if Redis has a `maxmemory` and evicts there.
+pub(super) fn evicting_policy<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+    facts
+        .redis
+        .maxmemory()
+        .flatten()
+        .and(facts.known("maxmemory-policy", "noeviction"))
+        .filter(|policy| !policy.eq_ignore_ascii_case("noeviction"))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -1,6 +1,7 @@
 //! Nothing limits the memory of Redis.
 
 use crate::{
+    manifest::applications::Use,
     rules::{Facts, Rule, explanation::Explanation},
     survival::{Event, events::Fills, observation::Observation},
 };
@@ -9,6 +10,7 @@ pub(super) const RULE: Rule = Rule {
     id: "memory-unbounded",
     explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of memory and kills it or its neighbours.",
     fix: "Set `maxmemory`, and a memory limit of twice that.",
+    predict,
     inspect,
     check,
     example: Some(["container: {resources: {}}", "redis.conf: maxmemory 1gb"]),
@@ -21,6 +23,12 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let is_unbounded = observation.filled(Fills::Memory)
         && observation.capacity.as_ref().is_some_and(|capacity| capacity.maxmemory_bytes.or(capacity.memory_limit_bytes).is_none());
     Vec::from_iter(is_unbounded.then(|| Explanation::new(&facts.redis.server, WHY).predicted().of_event(Event::MemoryFull)))
+}
+
+/// A cache grows for ever, so `verify` reports it too.
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let explanation = check(facts).filter(|_| facts.usage.kind() == Some(Use::Cache));
+    Vec::from_iter(explanation.map(|explanation| explanation.fix("Set `maxmemory` and `maxmemory-policy allkeys-lru`.")))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -6,6 +6,8 @@ mod append_only_ignores_snapshot;
 mod appendfsync_everysec;
 mod appendfsync_no;
 mod budget_blocks_drain;
+mod cache_and_queue_share_redis;
+mod cache_without_eviction;
 mod claim_too_small;
 mod clients_cannot_connect;
 mod cluster_node_loses_identity;
@@ -47,6 +49,7 @@ mod pod_unschedulable;
 mod pod_without_controller;
 mod pods_overlap;
 mod policy_blocks_replication;
+mod probe_cannot_log_in;
 mod probe_kills_on_full_volume;
 mod probe_kills_redis;
 mod protected_mode;
@@ -161,4 +164,7 @@ pub(super) const RULES: &[Rule] = &[
     memory_request_below_maxmemory::RULE,
     no_headless_service::RULE,
     comment_after_setting::RULE,
+    cache_without_eviction::RULE,
+    cache_and_queue_share_redis::RULE,
+    probe_cannot_log_in::RULE,
 ];

@@ -33,9 +33,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_exposed = facts.is_persistent()
-        && !facts.is_compose(&facts.redis.server)
-        && facts.redis.server.services.iter().any(|service| !service.headless);
+    if facts.is_compose(&facts.redis.server) {
+        let is_exposed = facts.is_persistent() && facts.object()?.is_awaited() && facts.needs_pong("readinessProbe") == Some(false);
+        let why = "a service that waits for Redis would start while Redis still loads its data: the healthcheck passes on any answer";
+        return is_exposed.then(|| {
+            facts.warn_at("readinessProbe", why).fix("Let the healthcheck pass only on `PONG`: append `| grep -q PONG` to its command.")
+        });
+    }
+    let is_exposed = facts.is_persistent() && facts.redis.server.services.iter().any(|service| !service.headless);
     let is_guarded = |probe| facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false);
     let why = "a Service would send clients to a Redis that still loads its data: no readiness probe waits for PONG";
     (is_exposed && !is_guarded("readinessProbe") && !is_guarded("startupProbe")).then(|| facts.warn_at("readinessProbe", why))

@@ -1,7 +1,7 @@
 //! Each rule of `check` fires on its example and not on its near miss.
 
 use crate::{
-    manifest::{Edit, Index, ManifestSet, Roles, embedded},
+    manifest::{Edit, Index, ManifestSet, Roles, applications::Applications, embedded},
     rules::{Rule, check, repair},
 };
 use serde_json::{Value, json};
@@ -47,7 +47,20 @@ fn set(example: &str) -> ManifestSet {
             example.get(part).map(|_| object(version, kind, part, with(json!({selector: {"matchLabels": {"app": "redis"}}}), part))),
         );
     }
+    if let Some(variables) = example["application"].as_object() {
+        let variables: Vec<Value> = variables.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+        objects.push(object("v1", "Pod", "shop", json!({"containers": [{"name": "shop", "image": "shop", "env": variables}]})));
+    }
+    if let Some(script) = example.get("job") {
+        let pod = json!({"containers": [{"name": "job", "image": "redis:7", "command": ["sh", "-c", script]}]});
+        objects.push(object("batch/v1", "Job", "job", json!({"template": {"spec": pod}})));
+    }
     ManifestSet::parse(&objects.iter().map(|object| format!("---\n{object}\n")).collect::<String>(), "example.yaml").expect("a set")
+}
+
+fn findings(set: &ManifestSet) -> Vec<crate::verdict::finding::Finding> {
+    let applications = Applications::of_set(set);
+    check(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false))
 }
 
 #[test]
@@ -55,7 +68,7 @@ fn each_example_fires_and_its_near_miss_does_not() {
     let rules: Vec<_> = Rule::all().filter_map(|rule| Some((rule.id, rule.example?))).collect();
     let fires = |id, example| {
         let set = set(example);
-        check(&Index::of(&set), &Roles::of(&set)).iter().any(|finding| finding.id == id)
+        findings(&set).iter().any(|finding| finding.id == id)
     };
     let results = rules.iter().map(|(id, examples)| (*id, examples.map(|example| fires(*id, example))));
     assert_eq!(results.filter(|(_, fired)| *fired != [true, false]).collect::<Vec<_>>(), []);
@@ -70,7 +83,7 @@ fn the_announced_name_reaches_redis_and_the_sentinels_use_it(#[case] args: &str,
     let sentinel = "sentinel resolve-hostnames yes\n  sentinel announce-hostnames no\n  sentinel monitor m redis-0.redis 6379 2";
     let yaml = set(&format!("sentinel.conf: |\n  {sentinel}\ncontainer: {{args: {args}}}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
-    let finding = check(&Index::of(&before), &Roles::of(&before)).into_iter().find(|finding| finding.id == "sentinel-knows-redis-twice");
+    let finding = findings(&before).into_iter().find(|finding| finding.id == "sentinel-knows-redis-twice");
     let edited = Edit::apply(&yaml, &repair(&before, &finding.expect("a warning")).expect("a repair")).expect("edits that fit");
     let after = ManifestSet::parse(&edited, "example.yaml").expect("a set");
     let scripts = after.objects[0].str_at("/spec/template/spec/containers/0/args/2");

@@ -1,7 +1,7 @@
 //! Steps about the password: who must give it, and who could read it.
 
 use crate::{
-    manifest::{Index, ManifestSet, ObjectKey, Workload, json},
+    manifest::{Index, ManifestSet, ObjectKey, Workload, applications::Usage, json},
     rules::Facts,
     steps::{Failure, Step, World, stage::Stage},
     traffic::{Answer, Endpoint, Secret},
@@ -180,7 +180,7 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     world.stage.evidence().secret(password);
     world.stage.apply_changed(".", |stage, set| stage.password_source().map(|old| replace_password(set, &old.value, password))).await?;
     let (set, roles, redis) = (world.stage.set()?, world.stage.roles()?, world.stage.redis()?.role);
-    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &redis };
+    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &redis, usage: &Usage::default() };
     let is_special = |rest: &str| {
         rest.starts_with(|delimiter: char| delimiter.is_ascii_punctuation() && (password.contains(delimiter) || password.contains('&')))
     };

@@ -43,6 +43,8 @@ pub(super) static TOPICS: &[(&str, &[&str])] = &[
     (
         "Your application",
         &[
+            "every application reaches Redis",
+            "Redis is used as a {use}",
             "application/workloads.rs",
             "{word} {string} is sent to the Service {string}",
             "the command {string} is run in the workload {string}",

@@ -2,7 +2,7 @@
 
 use crate::{
     case::Variant,
-    manifest::{Completed, ManifestSet, Surroundings, complete, compose, home, neighbourhood},
+    manifest::{Completed, ManifestSet, Surroundings, applications::Applications, complete, compose, home, neighbourhood},
     mutants::Change,
     steps::{
         Failure, Step,
@@ -89,6 +89,12 @@ impl Stage {
     pub(in crate::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
         let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
         let set = self.mutate(set)?;
+        self.applications = Some(if self.mutated {
+            let whole = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+            Arc::new(Applications::of_set(self.mutate(whole)?.as_ref()))
+        } else {
+            self.case.subject.applications().await
+        });
         let set = self.with_image_volumes(set).await?;
         let completed = self.completed(&set).await?;
         left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));

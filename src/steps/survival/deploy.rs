@@ -5,9 +5,11 @@ use crate::{
     steps::{Failure, Step, World, stage::obstacles::without_redis},
     survival::{
         Event,
+        events::Needs,
         run::{Plan, peers, unmet_need},
     },
 };
+use std::sync::Arc;
 
 /// Each event deploys the pods again, so a larger workload would fill the machine.
 const MAX_PODS: u64 = 30;
@@ -51,11 +53,19 @@ impl World {
             return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
         }
         self.engine.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
+        let applications = self.stage.applications()?;
+        if self.stage.case.event().is_some_and(|event| event.spec().needs == Needs::Restore) && !applications.restores(&redis.role) {
+            self.engine.impossible = Some("no init container or Job restores a backup".into());
+        }
         if self.engine.impossible.is_some() {
             return Ok(None);
         }
         let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
         let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
+        if self.stage.case.event().is_some() {
+            applications.remove_from(&mut objects);
+        }
+        applications.add_surroundings(&redis.role, &mut objects);
         for object in &mut objects {
             let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) else { continue };
             let (key, place) = (object.key(), object.place_of("/spec/replicas"));
@@ -78,11 +88,13 @@ impl World {
     }
 
     pub(in crate::steps) fn plan(&self) -> Step<Plan> {
+        let redis = self.stage.redis()?.role;
         Ok(Plan {
+            usage: Arc::new(self.stage.usage(self.stage.applications()?.as_ref(), &redis)),
             set: self.stage.set()?,
             objects: self.engine.objects.clone(),
             roles: self.stage.roles()?,
-            redis: self.stage.redis()?.role,
+            redis,
             // A runbook applies its objects itself.
             applied: self.stage.applied().cloned().unwrap_or_default(),
             config: self.stage.case.subject.config.clone(),

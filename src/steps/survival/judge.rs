@@ -51,6 +51,9 @@ impl World {
             self.heal().await?;
         }
         let compared = Box::pin(run.finish()).await?;
+        if self.stage.case.event().is_some() && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty()) {
+            Box::pin(run.try_connections()).await?;
+        }
         self.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
         self.engine.compared = Some(compared);
         if run.observation.borrow().after.is_some() {
@@ -122,6 +125,9 @@ impl World {
                 clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
                 capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
                 stalled: observation.stall.clone(),
+                connections: observation.connections.clone(),
+                purpose: run.plan.usage.purpose.clone(),
+                may_lose_data: rules::tolerates_loss(&run.plan.usage),
                 findings,
                 ..empty.details.clone()
             },

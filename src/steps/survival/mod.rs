@@ -1,5 +1,6 @@
 //! Steps that drive the survival engine: deploy, write, inject an event, and judge.
 
+mod applications;
 mod deploy;
 mod diagnose;
 mod judge;
@@ -75,7 +76,7 @@ impl World {
             self.prepare_upgrade(&run).await?;
         }
         self.age_writes(&run).await?;
-        run.inject(event).await?;
+        run.inject(event, self.stage.case.event().is_some()).await?;
         let run = self.follow(run);
         self.record_faults(&run);
         self.engine.is_after_event = true;

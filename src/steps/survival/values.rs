@@ -12,7 +12,9 @@ pub(super) fn addresses(plan: &Plan, observation: &Observation, symptoms: &[Symp
     let roles = Roles::of(&set);
     let id = &plan.redis.server.id;
     let redis = roles.redis.iter().find(|redis| (&redis.server.id.workload, &redis.server.id.name) == (&id.workload, &id.name));
-    redis.map(|redis| rules::diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis }, observation, symptoms)).unwrap_or_default()
+    redis
+        .map(|redis| rules::diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis, usage: &plan.usage }, observation, symptoms))
+        .unwrap_or_default()
 }
 
 pub(super) async fn point_at_values(diagnosis: &mut Diagnosis, addresses: &Diagnosis, releases: &Releases, plan: &Plan) {

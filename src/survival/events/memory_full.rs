@@ -49,7 +49,9 @@ async fn inject(run: &Run) -> Result {
     if when_full == WhenFull::Ends {
         return Ok(());
     }
-    if when_full == WhenFull::Refuses {
+    // A volatile policy refuses writes too, once it has evicted every key that expires.
+    let is_volatile = run.observation.borrow().shards[0].config.get("maxmemory-policy").is_none_or(|policy| policy.starts_with("volatile"));
+    if when_full == WhenFull::Refuses || is_volatile {
         run.make_room(&master).await?;
     }
     let persistence = run.observation.borrow().shards[0].persistence.clone();

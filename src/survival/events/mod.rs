@@ -1,6 +1,7 @@
 //! The registry of events. Each has one file that describes, injects and heals it.
 
 mod all_pods_deleted;
+mod backup_restored;
 mod container_killed;
 mod container_terminated;
 mod disk_full;
@@ -63,6 +64,7 @@ registry! {
     MemoryFull => memory_full::SPEC,
     DiskFull => disk_full::SPEC,
     RestartAtCapacity => restart_at_capacity::SPEC,
+    BackupRestored => backup_restored::SPEC,
 }
 
 /// All that the rest of the program knows about an event.
@@ -140,6 +142,8 @@ pub(crate) enum Needs {
     OldManifests,
     /// Any, but only if the user asks for it.
     Request,
+    /// One whose manifests restore a backup.
+    Restore,
 }
 
 impl Needs {

@@ -86,17 +86,20 @@ impl Run {
     }
 
     /// Waits for the Jobs that the update started, because they may change the data.
-    pub(super) async fn await_jobs(&self, previous: &Plan) -> Result {
-        let is_started = |job: &&Object| runs_again(job) == Some(true) || previous.set.get(&job.key()).is_none();
-        let can_run = |job: &&Object| !self.plan.applied.without_program.iter().any(|without| without.owner == job.key());
-        let jobs: Vec<ObjectKey> = self.plan.set.of_kind("Job").filter(is_started).filter(can_run).map(Object::key).collect();
+    pub(super) async fn await_new_jobs(&self, previous: &Plan) -> Result {
+        self.await_jobs(|job| runs_again(job) == Some(true) || previous.set.get(&job.key()).is_none()).await
+    }
+
+    pub(super) async fn await_jobs(&self, is_meant: impl Fn(&&Object) -> bool) -> Result {
+        let jobs: Vec<ObjectKey> =
+            self.plan.set.of_kind("Job").filter(is_meant).filter(|job| self.plan.can_run(job)).map(Object::key).collect();
         let until = self.deployment.now_ms() + JOB_MS;
         self.watch(async |view| {
             let mut is_running = false;
             for job in &jobs {
                 is_running |= self.target().get(job).await?.is_some_and(|live| json::list(&live, "/status/conditions").is_empty());
             }
-            Ok(if is_running && view.at_ms < until { self.awaiting("the Jobs of the upgrade to end", until) } else { Poll::Ready(()) })
+            Ok(if is_running && view.at_ms < until { self.awaiting("Jobs to end", until) } else { Poll::Ready(()) })
         })
         .await
     }

@@ -47,8 +47,7 @@ impl Run {
         let set = &self.plan.set;
         let in_a_file = set.of_kind("ConfigMap").any(forms_cluster);
         let all_jobs: Vec<&Object> = set.of_kind("Job").filter(|job| in_a_file || forms_cluster(job)).collect();
-        let can_run = |job: &&Object| !self.plan.applied.without_program.iter().any(|without| without.owner == job.key());
-        let jobs: Vec<&Object> = all_jobs.iter().copied().filter(can_run).collect();
+        let jobs: Vec<&Object> = all_jobs.iter().copied().filter(|job| self.plan.can_run(job)).collect();
         // A script that no workload mentions is for an administrator.
         let workloads: String = set.workloads().map(|workload| workload.object.json.to_string()).collect();
         let is_used = |object: &&Object| {

@@ -80,10 +80,14 @@ impl Run {
     /// Writes until the data takes `bytes`, or until Redis takes no more.
     pub(in crate::survival) async fn fill(&self, master: &Member, bytes: u64) -> Result<Filled> {
         let (endpoint, step, mut evicted) = (self.deployment.endpoint(master)?, (bytes / 32).min(16 << 20), None);
+        let mut out_of_memory = None;
         let filled = self.while_it_runs(master, "Redis to fill", async |now, info| {
             self.record_memory(info, 0);
             if info.number("evicted_keys") > *evicted.get_or_insert(info.number("evicted_keys")) {
                 return Ok(Some(Filled::Evicting));
+            }
+            if let Some(reply) = out_of_memory.take() {
+                return Ok(Some(Filled::Refused(reply)));
             }
             if info.data_bytes() >= bytes {
                 return Ok(Some(Filled::Done));
@@ -103,6 +107,11 @@ impl Run {
                 .find(|reply| reply.split(' ').next().is_some_and(|code| code.chars().all(|c| c.is_ascii_uppercase())))
             {
                 Some(reply) if is_unavailable(&reply) => Err(Error::Untested(format!("Redis cannot be filled: {reply}"))),
+                // The next poll shows whether it has evicted keys first.
+                Some(reply) if reply.starts_with("OOM") => {
+                    out_of_memory = Some(reply);
+                    Ok(None)
+                }
                 reply => Ok(reply.filter(|reply| !reply.starts_with("LOADING")).map(Filled::Refused)),
             }
         });

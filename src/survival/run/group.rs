@@ -2,7 +2,7 @@
 
 use super::{Plan, Run};
 use crate::{
-    manifest::{Roles, Workload, roles},
+    manifest::{Object, Roles, Workload, roles},
     survival::{
         Error, Event, Result,
         deadline::Timeouts,
@@ -75,6 +75,11 @@ fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
 }
 
 impl Plan {
+    /// Whether the images of all containers of this workload are available.
+    pub(super) fn can_run(&self, workload: &Object) -> bool {
+        !self.applied.without_program.iter().any(|without| without.owner == workload.key())
+    }
+
     /// The image that keeps this container from running here: its own, or that of an init container.
     pub(crate) fn missing_image(&self, id: &roles::ContainerId) -> Option<&str> {
         let workload = Workload::of(self.set.get(&id.workload)?)?;

@@ -4,6 +4,7 @@ mod apply;
 mod budget;
 mod clients;
 mod cluster;
+mod connections;
 mod faults;
 mod fill;
 mod group;
@@ -11,8 +12,10 @@ mod info;
 mod inject;
 mod logs;
 mod probes;
+mod restore;
 mod rollout;
 mod route;
+mod samples;
 mod scenario;
 mod shards;
 mod stall;
@@ -32,7 +35,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    manifest::{ManifestSet, Object, Roles, roles},
+    manifest::{ManifestSet, Object, Roles, applications::Usage, roles},
     redact::Redactor,
     target::{Applied, Target},
     traffic::{self, Client, Comparison, Observing},
@@ -60,6 +63,7 @@ pub(crate) struct Plan {
     pub(crate) objects: Vec<Object>,
     pub(crate) roles: Arc<Roles>,
     pub(crate) redis: roles::Redis,
+    pub(crate) usage: Arc<Usage>,
     pub(crate) applied: Applied,
     pub(crate) config: Config,
     pub(crate) redactor: Redactor,
@@ -167,13 +171,17 @@ impl Run {
     }
 
     /// Injects the event while clients write, and undoes what an administrator would have to undo.
-    pub(crate) async fn inject(&self, event: Event) -> Result {
+    pub(crate) async fn inject(&self, event: Event, tries_connections: bool) -> Result {
         self.observation.borrow_mut().set_event(event);
         if let Some(reason) = self.obstacle_to(event) {
             self.skip(reason);
             return Ok(());
         }
         self.start_clients().await?;
+        // The connections are those of the new manifests.
+        if tries_connections && !event.changes_manifests() {
+            Box::pin(self.try_connections()).await?;
+        }
         (event.spec().inject)(self).await
     }
 
@@ -181,7 +189,7 @@ impl Run {
         let Observation { topology, before, workload, .. } = &*self.observation.borrow();
         let pod = before.view.members.first().map(|member| &member.uid);
         match (event.spec().needs, before.problems.first()) {
-            (Needs::Any | Needs::OldManifests | Needs::Request, _) => None,
+            (Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore, _) => None,
             _ if peers(&self.plan.roles, &self.plan.redis)
                 .iter()
                 .any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) =>

@@ -4,6 +4,7 @@ use super::{Run, shards::LiveShard};
 use crate::{
     manifest::{
         Index,
+        applications::is_for_readers,
         roles::{Address, Proxy, ServicePort},
     },
     survival::{
@@ -21,8 +22,6 @@ use serde::Deserialize as _;
 
 /// Connections per Service. One replica behind it, beside the master, is missed once in a million samples.
 const CONNECTIONS: usize = 20;
-/// Words in the names of Services and variables that are meant for reading.
-const FOR_READERS: [&str; 6] = ["read", "reader", "readonly", "replica", "ro", "slave"];
 
 pub(super) enum Route {
     Service(ServicePort),
@@ -43,10 +42,6 @@ impl Route {
             Self::Pods => ClientRoute::Pods,
         }
     }
-}
-
-fn is_for_readers(name: &str) -> bool {
-    name.to_lowercase().split(['-', '_']).any(|word| FOR_READERS.contains(&word.trim_end_matches('s')))
 }
 
 fn through(login: &Endpoint, service: &ServicePort) -> Endpoint {

@@ -3,6 +3,7 @@
 use super::{
     Run,
     clients::{Data, Writer},
+    samples::Sample,
 };
 use crate::{
     survival::{
@@ -12,7 +13,7 @@ use crate::{
         replies,
         view::{Member, Problem, ProblemKind, View},
     },
-    traffic::{Answer, Comparison, Fate, Ledger, Limits, Workload, Write, slot_of},
+    traffic::{Comparison, Fate, Ledger, Limits, Place, Workload, Write, slot_of},
     wait::Poll,
 };
 use std::collections::BTreeMap;
@@ -21,16 +22,6 @@ use std::collections::BTreeMap;
 const WRITES: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
 const TIMING: [&str; 5] = ["appendfsync", "cluster-node-timeout", "min-replicas-max-lag", "min-replicas-to-write", "repl-timeout"];
-
-/// For each type that the workload does not write, a command that writes a key and one that reads it. The key is the second word.
-const OTHER_TYPES: [(&str, &str); 6] = [
-    ("HSET hash field value", "HGET hash field"),
-    ("RPUSH list one two", "LRANGE list 0 -1"),
-    ("SADD set member", "SMEMBERS set"),
-    ("ZADD sorted-set 1.5 member", "ZSCORE sorted-set member"),
-    ("PFADD hyperloglog one two", "PFCOUNT hyperloglog"),
-    ("SETEX expiring 86400 value", "GET expiring"),
-];
 
 pub(super) struct LiveShard {
     /// Its master when one was last seen.
@@ -46,8 +37,7 @@ pub(super) struct LiveShard {
     pub(super) before: Ledger,
     /// The writes of the clients that have stopped.
     pub(super) during: Ledger,
-    /// Commands of [`OTHER_TYPES`] that read, each with its answer.
-    samples: Vec<(&'static str, Answer)>,
+    pub(super) samples: Vec<Sample>,
     pub(super) writer: Writer,
 }
 
@@ -155,7 +145,9 @@ impl Run {
     }
 
     /// Writes to each master, and waits until its replicas and its append-only file have them.
-    pub(crate) async fn write(&self, data: Data) -> Result {
+    ///
+    /// With `like_applications`, some of the writes have other types, a time to live, or another database that an application names.
+    pub(crate) async fn write(&self, data: Data, like_applications: bool) -> Result {
         let client = &self.deployment.client;
         for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
@@ -163,8 +155,14 @@ impl Run {
             // Writes to the same keys would hide the loss of earlier ones.
             let earlier = self.observation.borrow().shards[index].acknowledged;
             let infix = if earlier == 0 { String::new() } else { format!("{earlier}+") };
-            let workload = Workload { limits: Limits::PATIENT, ..data.workload(&self.shards.borrow()[index], &infix) };
-            let ledger = client.write(&endpoint, workload.count(WRITES)).await?.finished().await?;
+            let mut workload = Workload { limits: Limits::PATIENT, ..data.workload(&self.shards.borrow()[index], &infix) };
+            let mut samples = 0;
+            if like_applications {
+                samples = self.write_samples(index, &endpoint).await?;
+                let place = workload.places[0].clone();
+                workload.places.extend(self.other_databases(&endpoint).await?.into_iter().map(|db| Place { db, ..place.clone() }));
+            }
+            let ledger = client.write(&endpoint, workload.count(WRITES - samples as u64)).await?.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;
                 return Err(Error::Untested(format!("{failed} of {WRITES} writes failed before anything was broken: {}", outage.reason)));
@@ -188,32 +186,10 @@ impl Run {
             .await?;
             let files = self.files(index, &master).await;
             let shard = &mut self.observation.borrow_mut().shards[index];
-            (shard.acknowledged, shard.files_before) = (shard.acknowledged + ledger.acknowledged(), files);
+            (shard.acknowledged, shard.files_before) = (shard.acknowledged + samples + ledger.acknowledged(), files);
             self.shards.borrow_mut()[index].before.extend(ledger);
         }
         Ok(())
-    }
-
-    /// Writes one key of each of the other usual types to each master, as far as its ACL allows.
-    pub(in crate::survival) async fn write_other_types(&self) -> Result {
-        for (index, master) in self.masters(&self.view()).into_iter().enumerate().filter_map(|(index, master)| Some((index, master?))) {
-            for (write, read) in OTHER_TYPES {
-                let answers = [self.on_key(index, &master, write).await?, self.on_key(index, &master, read).await?];
-                if let [Answer::Value(_), value @ Answer::Value(_)] = answers {
-                    self.shards.borrow_mut()[index].samples.push((read, value));
-                    self.observation.borrow_mut().shards[index].acknowledged += 1;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Sends a command of [`OTHER_TYPES`] for a key of this shard.
-    async fn on_key(&self, index: usize, master: &Member, command: &str) -> Result<Answer> {
-        let mut words: Vec<&str> = command.split(' ').collect();
-        let key = format!("{}{}", self.shards.borrow()[index].prefix, words[1]);
-        words[1] = &key;
-        Ok(self.deployment.client.command(&self.deployment.endpoint(master)?, &words).await?.answer)
     }
 
     async fn compare_on(&self, master: &Member, mut ledger: Ledger) -> Result<Comparison> {
@@ -229,15 +205,10 @@ impl Run {
 
     /// What this master has left of the writes made to a shard before the event.
     pub(super) async fn read_earlier(&self, index: usize, master: &Member) -> Result<(ReadBack, Comparison)> {
-        let (ledger, samples) = (self.shards.borrow()[index].before.clone(), self.shards.borrow()[index].samples.clone());
+        let ledger = self.shards.borrow()[index].before.clone();
         let comparison = self.compare_on(master, ledger).await?;
         let mut read = ReadBack { pod: master.pod.clone(), lost: comparison.lost + comparison.changed, summary: comparison.to_string() };
-        let mut missing = Vec::new();
-        for (command, expected) in samples {
-            if self.on_key(index, master, command).await? != expected {
-                missing.extend(command.split(' ').nth(1));
-            }
-        }
+        let missing = self.missing_samples(index, master).await?;
         if !missing.is_empty() {
             (read.lost, read.summary) = (read.lost + missing.len(), format!("{}; also lost: {}", read.summary, missing.join(", ")));
         }

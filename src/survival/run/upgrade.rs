@@ -33,7 +33,7 @@ impl Run {
         let mut next = self.replace_pods(plan, &update).await?;
         let mut after = next.observation.get_mut().before.clone();
         if after.problems.is_empty() {
-            next.await_jobs(&self.plan).await?;
+            next.await_new_jobs(&self.plan).await?;
         }
         next.observation.get_mut().before.problems = self.observation.borrow().before.problems.clone();
         if after.problems.is_empty() && next.masters(&after.view).iter().all(Option::is_some) {

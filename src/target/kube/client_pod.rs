@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     manifest::{ObjectKey, json},
-    target::{CLIENT_LABEL, ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle},
+    target::{ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle},
     wait::{Look, Until},
 };
 use serde_json::{Value, json};
@@ -18,13 +18,13 @@ use std::time::{Duration, SystemTime};
 const LIMIT: Duration = Duration::from_secs(120);
 
 impl Scenario {
-    /// The client pod of a namespace, ready.
-    pub(super) async fn client_pod(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        let container = ContainerRef::of_client(namespace);
+    /// Starts a client pod unless it exists, and waits until it is ready.
+    pub(super) async fn client_pod(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+        let namespace = container.namespace.as_str();
         let key = ObjectKey { kind: "Pod".into(), namespace: namespace.into(), name: container.pod.clone() };
         let place = self.namespace(namespace).ok_or_else(|| TargetError::Missing(format!("namespace {namespace}")))?;
         if self.get(&key).await?.is_none() {
-            OurPod::make(&self.cluster, &place, self.names.outgoing(self.pod(&container), true).object).await?;
+            OurPod::make(&self.cluster, &place, self.names.outgoing(self.pod(container, labels), true).object).await?;
         }
         Until::within(LIMIT)
             .on(self.changes())
@@ -43,8 +43,7 @@ impl Scenario {
                 let state = &pod["status"]["containerStatuses"][0]["state"];
                 Ok(if json::holds(&pod, "Ready") { Look::Ready(()) } else { Look::NotYet(format!("{} {state}", unscheduled(&pod))) })
             })
-            .await?;
-        Ok(container)
+            .await
     }
 
     /// Waits until client pods run again whose nodes were without power: until their kubelets speak, the cluster takes them for ready.
@@ -59,14 +58,13 @@ impl Scenario {
             .await
     }
 
-    fn pod(&self, container: &ContainerRef) -> Value {
+    fn pod(&self, container: &ContainerRef, labels: &Value) -> Value {
         let program = json!({
             "name": container.container, "image": self.cluster.given.client_image, "imagePullPolicy": "IfNotPresent", "args": [PAUSE],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
         });
         let mut pod = restricted(&container.pod, NOBODY, program);
-        let (label, value) = CLIENT_LABEL;
-        pod["metadata"]["labels"] = json!({ label: value });
+        pod["metadata"]["labels"] = labels.clone();
         pod["spec"]["restartPolicy"] = "Always".into();
         // A client outlives the loss of any node but its own.
         pod["spec"]["tolerations"] = json!([{ "key": OBSERVER, "operator": "Exists" }]);

@@ -327,7 +327,12 @@ impl Target for Scenario {
     }
 
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        self.client_pod(namespace).await
+        let (container, (label, value)) = (ContainerRef::of_client(namespace), crate::target::CLIENT_LABEL);
+        self.client_pod(&container, &serde_json::json!({ label: value })).await.map(|()| container)
+    }
+
+    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+        self.client_pod(container, labels).await
     }
 
     fn host(&self, name: &str) -> String {

@@ -24,6 +24,11 @@ pub(crate) fn was_not_sent(reason: &str) -> bool {
     reason.contains(NOT_SENT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
 }
 
+/// Whether a host name has no address.
+pub(crate) fn is_unresolved(reason: &str) -> bool {
+    reason.contains(UNRESOLVED)
+}
+
 /// Whether no server was met at all: a busy machine does that to a healthy one, too.
 pub(in crate::traffic) fn connect_failed(reason: &str) -> bool {
     [UNRESOLVED, UNANSWERED].iter().any(|said| reason.contains(said))

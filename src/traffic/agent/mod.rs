@@ -19,8 +19,8 @@ pub(crate) mod wire;
 mod writer;
 
 pub(super) use connection::connect_failed;
-pub(crate) use connection::was_not_sent;
 use connection::{Connection, Lost};
+pub(crate) use connection::{is_unresolved, was_not_sent};
 pub use observe::NOBODYS;
 use output::{OutputClosed, Sink};
 use std::{

@@ -13,6 +13,13 @@ impl Reader<'_> {
         let words: Vec<&str> = words.iter().skip(1).map(|(word, _)| word.as_str()).collect();
         let plain: Vec<&str> = words.iter().copied().filter(|word| !word.starts_with('-')).collect();
         match name {
+            // Scripts call such a function for chosen pods only.
+            "echo"
+                if self.function.is_some()
+                    && ["replica-priority ", "slave-priority "].iter().any(|name| echoed(&words).starts_with(name)) =>
+            {
+                vec![(format!("replica-priority {}\n", unknown("(…)")), above.clone())]
+            }
             "echo" => vec![(echoed(&words), above.clone())],
             "printf" => vec![(formatted(&words), above.clone())],
             "cat" if !plain.is_empty() => self.contents(&plain, above),

@@ -66,7 +66,7 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let waits = try_join_all(waits).await?;
     for (service, (answer, connection)) in services.iter().zip(waits.iter().copied()) {
         for (took, what, setting) in [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")] {
-            if took.checked_sub(wanted).is_none_or(|more| Duration::from_millis(more) > SLACK) {
+            if !is_about(took, wanted) {
                 let words = format!("{service} waits {took} ms for {what}");
                 return Err(Failure::violated(words).pointing_to(world.stage.place_of_service_setting(setting)));
             }
@@ -77,7 +77,11 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     Ok(())
 }
 
-/// How long a client that has a connection waits for an answer, and then for another connection.
+fn is_about(took: u64, wanted: u64) -> bool {
+    took.checked_sub(wanted).is_some_and(|more| Duration::from_millis(more) <= SLACK)
+}
+
+/// How long a client that has a connection waits for an answer and, if that is as wanted, for another connection.
 async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
     let before: Status = service.get("/redis").await?;
     if !before.is_used {
@@ -86,6 +90,9 @@ async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
     let thing = service.thing("resource", 0).await?;
     if thing.from_cache {
         return Err(Failure::broken(format!("{service} has an answer from a frozen Redis")));
+    }
+    if !is_about(thing.took_ms, wanted) {
+        return Ok((thing.took_ms, 0));
     }
     let limit = Duration::from_millis(wanted) * 2 + SLACK;
     let has_failed = |status: &Status| status.last_failure_ms.is_some() && status.attempts > before.attempts;

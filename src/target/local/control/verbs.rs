@@ -272,14 +272,17 @@ impl Target for LocalTarget {
 
     /// Made at the first call, on the node that no fault reaches.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        let container = ContainerRef::of_client(namespace);
+        let (container, (label, value)) = (ContainerRef::of_client(namespace), CLIENT_LABEL);
+        self.client_with_labels(&container, &json!({ label: value })).await.map(|()| container)
+    }
+
+    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+        let (namespace, store) = (&container.namespace, &self.cluster.store);
         let key = key_of("Pod", namespace, &container.pod);
-        let store = &self.cluster.store;
         if store.get(&key).is_none() {
-            let (label, value) = CLIENT_LABEL;
             let pod = json!({
                 "apiVersion": "v1", "kind": "Pod",
-                "metadata": { "name": container.pod, "namespace": namespace, "labels": { label: value } },
+                "metadata": { "name": container.pod, "namespace": namespace, "labels": labels },
                 "spec": { "nodeName": OBSERVER, "terminationGracePeriodSeconds": 1, "enableServiceLinks": false,
                     "containers": [{ "name": container.container, "image": CLIENT_IMAGE }] }
             });
@@ -302,7 +305,6 @@ impl Target for LocalTarget {
                 })
             })
             .await
-            .map(|()| container)
     }
 
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {

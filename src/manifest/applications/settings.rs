@@ -1,0 +1,161 @@
+//! The settings of one container as names and values: its variables, its arguments and its mounted config files.
+
+use crate::manifest::{Container, Index, ObjectKey, Place, words};
+use std::collections::HashMap;
+
+/// Files with these endings are read as config files. Source code only has fallbacks.
+const CONFIG_FILES: [&str; 9] = [".properties", ".yaml", ".yml", ".json", ".toml", ".ini", ".env", ".conf", ".cfg"];
+
+pub(super) struct Setting {
+    /// `REDIS_HOST`, `--redis-url`, `spring.data.redis.host`.
+    pub(super) name: String,
+    /// The words of the name in lower case, without numbers.
+    pub(super) words: Vec<String>,
+    /// `None` if it is in a Secret or ConfigMap that no file holds.
+    pub(super) value: Option<String>,
+    /// That Secret or ConfigMap, with the key.
+    pub(super) source: Option<(ObjectKey, String)>,
+    pub(super) place: Place,
+    pub(super) is_in_file: bool,
+}
+
+impl Setting {
+    fn new(name: &str, value: Option<String>, place: Place) -> Self {
+        let mut words = words(name);
+        words.retain(|word| word.parse::<u32>().is_err());
+        Self { name: name.to_owned(), words, value, source: None, place, is_in_file: false }
+    }
+
+    pub(super) fn has_word(&self, words: &[&str]) -> bool {
+        self.words.iter().any(|word| words.contains(&word.as_str()))
+    }
+
+    /// The value, unless a part of it is filled in later.
+    pub(super) fn known(&self) -> Option<&str> {
+        self.value.as_deref().filter(|value| !is_placeholder(value))
+    }
+}
+
+/// Whether a shell, a template or a secret store replaces this text or a part of it.
+pub(super) fn is_placeholder(text: &str) -> bool {
+    ["$", "{{", "%(", "ENC[", "ENC(", "vault:", "ref+"].iter().any(|mark| text.contains(mark)) || text.contains('<') && text.contains('>')
+}
+
+/// Variables come first, because they override files.
+pub(super) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
+    let environment = set.environment(container);
+    let known: HashMap<&str, Option<&str>> = environment.iter().map(|one| (one.name.as_str(), one.value.as_deref())).collect();
+    let mut settings = Vec::new();
+    for variable in &environment {
+        // Kubernetes has filled in `$(NAME)` where it can.
+        let value = variable.value.as_deref().map(|value| if value.contains("$(") { value.to_owned() } else { expanded(value, &known) });
+        settings.push(Setting { source: variable.source.clone(), ..Setting::new(&variable.name, value, variable.place.clone()) });
+    }
+    let mut arguments = Vec::new();
+    for (pointer, text) in ["command", "args"].into_iter().flat_map(|field| container.items(field)) {
+        let (text, place) = (expanded(text.as_str().unwrap_or_default(), &known), container.workload.object.place_of(&pointer));
+        arguments.extend(text.split_whitespace().map(|word| (word.trim_matches(['"', '\'', ';']).to_owned(), place.clone())));
+    }
+    let mut arguments = arguments.into_iter().peekable();
+    while let Some((word, place)) = arguments.next() {
+        let (name, value) = match word.split_once('=') {
+            Some((name, value)) if !name.contains(':') => (name, Some(value.trim_matches(['"', '\'']).to_owned())),
+            _ if word.starts_with('-') => (word.as_str(), arguments.next_if(|(next, _)| !next.starts_with('-')).map(|(next, _)| next)),
+            _ => ("", Some(word.clone())),
+        };
+        settings.push(Setting::new(name.strip_prefix("-D").unwrap_or(name), value.or_else(|| Some("true".into())), place));
+    }
+    for file in set.mounted_files(container) {
+        let name = file.path.rsplit('/').next().unwrap_or_default();
+        let entries = if CONFIG_FILES.iter().any(|end| name.ends_with(end)) {
+            entries(&file.content)
+        } else {
+            Vec::from_iter((!file.content.trim().contains('\n')).then(|| (name.to_owned(), file.content.trim(), 0)))
+        };
+        settings.extend(entries.into_iter().map(|(name, value, line)| Setting {
+            is_in_file: true,
+            ..Setting::new(&name, Some(expanded(value, &known)), Place { line: file.place.line + line, ..file.place.clone() })
+        }));
+    }
+    settings
+}
+
+/// Each `key: value` and `key=value` with its line. A key includes the keys and the `[section]` above it.
+fn entries(text: &str) -> Vec<(String, &str, u64)> {
+    let (mut entries, mut above) = (Vec::new(), Vec::<(usize, &str)>::new());
+    for (line, number) in text.lines().zip(1..) {
+        let content = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
+        let depth = line.len() - content.len() + 1;
+        let content = content.split(" #").next().unwrap_or_default().trim_end_matches([' ', '\r', ',']);
+        if content.is_empty() || content.starts_with(['#', ';']) || content.starts_with("//") {
+            continue;
+        }
+        if let Some(section) = content.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            above = vec![(0, section)];
+            continue;
+        }
+        above.retain(|(other, _)| *other < depth);
+        let end = content
+            .char_indices()
+            .find(|(at, sign)| *sign == '=' || *sign == ':' && content[at + 1..].chars().next().is_none_or(|next| next == ' '));
+        let (key, value) = end.map_or(("", content), |(at, _)| (&content[..at], &content[at + 1..]));
+        let [key, value] = [key.trim_start_matches("export "), value].map(|text| text.trim().trim_matches(['"', '\'']));
+        if ["", "{", "["].contains(&value) && !content.contains('=') && !content.ends_with(['"', '\'']) {
+            above.push((depth, key));
+        } else {
+            let keys = above.iter().map(|(_, key)| *key).chain([key]).filter(|key| !key.is_empty());
+            entries.push((keys.collect::<Vec<_>>().join("."), value, number));
+        }
+    }
+    entries
+}
+
+/// Fills in `$NAME`, `$(NAME)`, `${NAME}` and `${NAME:default}`. What the manifests do not decide stays as it is.
+fn expanded(text: &str, known: &HashMap<&str, Option<&str>>) -> String {
+    let mut parts = text.split('$');
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let enclosed = [('{', '}'), ('(', ')')].into_iter().find_map(|(open, close)| part.strip_prefix(open)?.split_once(close));
+        let end = part.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(part.len());
+        let (inner, rest) = enclosed.unwrap_or_else(|| part.split_at(end));
+        let (name, default) = inner.split_once(':').map_or((inner, None), |(name, default)| (name, Some(default.trim_start_matches('-'))));
+        match known.get(name).copied().unwrap_or(default) {
+            Some(value) => result.extend([value, rest]),
+            None => result.extend(["$", part]),
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[rstest::rstest]
+    #[case::properties("# a\nspring.redis.host=cache\r\n", "spring.redis.host", "cache")]
+    #[case::yaml("spring:\n  db:\n    host: db\n  redis:\n    host: 'cache' # main", "spring.redis.host", "cache")]
+    #[case::json("{\n  \"Redis\": {\n    \"Url\": \"redis://cache:1\",\n  }\n}", "Redis.Url", "redis://cache:1")]
+    #[case::toml("[db]\nhost = \"db\"\n[redis]\nhost = \"cache\"", "redis.host", "cache")]
+    #[case::list("redis:\n  nodes:\n  - cache:6379", "redis.nodes", "cache:6379")]
+    #[case::env_file("\u{feff}export REDIS_URL=redis://cache?db=1", "REDIS_URL", "redis://cache?db=1")]
+    fn a_config_file_has_keys(#[case] text: &str, #[case] key: &str, #[case] value: &str) {
+        assert!(entries(text).iter().any(|entry| (entry.0.as_str(), entry.1) == (key, value)), "{:?}", entries(text));
+    }
+
+    #[test]
+    fn only_what_the_manifests_decide_is_filled_in() {
+        let known = [("A", Some("a")), ("SECRET", None)].into();
+        assert_eq!(expanded("$A/${A}/$(A)/${B:b}/${B:-b}/$B/${SECRET:x}", &known), "a/a/a/b/b/$B/${SECRET:x}");
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded(256))]
+
+        #[test]
+        fn any_text_has_at_most_one_entry_a_line(text in "[a é:=\\[\\]{}$()\"#\n-]{0,60}") {
+            prop_assert!(entries(&text).len() <= text.lines().count());
+            prop_assert_eq!(expanded(&text.replace(':', ""), &HashMap::new()), text.replace(':', ""));
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads applications beside one Redis.
+
+use super::*;
+use rstest::rstest;
+
+/// A Redis in namespace `shop`, whose Service is `redis`.
+fn redis(arguments: &str) -> String {
+    format!(
+        "apiVersion: v1\nkind: Service\nmetadata: {{name: redis, namespace: shop}}\nspec: {{selector: {{app: redis}}, ports: [{{port: 6379}}]}}\n---\n{}",
+        workload("redis", "shop", &format!("image: 'redis:7', args: [{arguments}]"))
+    )
+}
+
+fn workload(name: &str, namespace: &str, container: &str) -> String {
+    format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: {namespace}}}\nspec:\n  selector: {{matchLabels: {{app: {name}}}}}\n  \
+         template:\n    metadata: {{labels: {{app: {name}}}}}\n    spec: {{containers: [{{name: main, {container}}}]}}\n---\n"
+    )
+}
+
+/// `variables` are pairs such as `A=b`, separated by spaces. The value `?` comes from a Secret that is in no file.
+fn application(name: &str, namespace: &str, variables: &str) -> String {
+    let variable = |pair: &str| match pair.split_once('=').expect("a pair") {
+        (name, "?") => format!("{{name: {name}, valueFrom: {{secretKeyRef: {{name: absent, key: key}}}}}}"),
+        (name, value) => format!("{{name: '{name}', value: '{value}'}}"),
+    };
+    workload(
+        name,
+        namespace,
+        &format!("image: example.org/web, env: [{}]", variables.split(' ').map(variable).collect::<Vec<_>>().join(", ")),
+    )
+}
+
+fn usage(yaml: &str) -> Usage {
+    let set = ManifestSet::parse(yaml, "all.yaml").expect("manifests");
+    Applications::of_set(&set).usage(&Roles::of(&set).redis[0], None, true)
+}
+
+fn summary(connection: &Connection) -> String {
+    match connection {
+        Connection { fault: Some(fault), doubt, .. } => format!("{:?}{}", fault.kind, if doubt.is_some() { "?" } else { "" }),
+        Connection { is_external: true, dial: None, .. } => "external".into(),
+        Connection { unknown: Some(_), dial, .. } => if dial.is_some() { "partly unknown" } else { "unknown" }.into(),
+        Connection { dial, .. } => format!("database {}", dial.as_ref().expect("it can be tried").database),
+    }
+}
+
+fn summaries(yaml: &str) -> String {
+    usage(yaml).connections.iter().map(summary).collect::<Vec<_>>().join(", ")
+}
+
+#[rstest]
+#[case::url("REDIS_URL=redis://:pw@redis/2", "database 2")]
+#[case::pair("REDIS_HOST=redis.shop.svc.cluster.local REDIS_PORT=6379 REDIS_PASSWORD=pw REDIS_DB=3", "database 3")]
+#[case::dotnet("ConnectionStrings__Redis=redis:6379,password=pw,defaultDatabase=4", "database 4")]
+#[case::spring("SPRING_DATA_REDIS_HOST=redis SPRING_DATA_REDIS_PASSWORD=pw", "database 0")]
+#[case::composed("PW=pw REDIS_URL=redis://:$(PW)@redis", "database 0")]
+#[case::misspelt("REDIS_URL=redis://:pw@reddis", "Host")]
+#[case::other_name("REDIS_URL=redis://:pw@sessions", "Host")]
+#[case::second_redis("REDIS_URL=redis://:pw@redis CACHE_URL=redis://sessions", "database 0, Host?")]
+#[case::own_container("REDIS_HOST=localhost", "Host?")]
+#[case::port("REDIS_HOST=redis REDIS_PORT=6380 REDIS_PASSWORD=pw", "Port")]
+#[case::tls("REDIS_URL=rediss://:pw@redis", "Tls")]
+#[case::no_password("REDIS_URL=redis://redis", "Login")]
+#[case::wrong_password("REDIS_HOST=redis REDIS_PASSWORD=other", "Login")]
+#[case::invalid("REDIS_URL=redis://redis:port", "Url?")]
+#[case::external("REDIS_URL=redis://cache.example.org", "external")]
+#[case::external_address("REDIS_HOST=10.1.2.3", "external")]
+#[case::secret_password("REDIS_HOST=redis REDIS_PASSWORD=?", "partly unknown")]
+#[case::secret_url("REDIS_URL=?", "unknown")]
+#[case::placeholder("REDIS_URL=redis://${HOST}", "unknown")]
+#[case::turned_off("REDIS_ENABLED=false REDIS_HOST=sessions", "")]
+#[case::another_server("DATABASE_HOST=db DATABASE_URL=postgres://db", "")]
+fn a_connection_is_read(#[case] variables: &str, #[case] expected: &str) {
+    assert_eq!(summaries(&(redis("--requirepass, pw") + &application("web", "shop", variables))), expected);
+}
+
+#[rstest]
+#[case("redis", "Host")]
+#[case("redis.shop", "database 0")]
+fn a_short_name_is_looked_up_in_the_namespace_of_the_client(#[case] host: &str, #[case] expected: &str) {
+    assert_eq!(summaries(&(redis("") + &application("web", "front", &format!("REDIS_HOST={host}")))), expected);
+}
+
+#[rstest]
+#[case::admitted("[{from: [{podSelector: {matchLabels: {app: web}}}]}]", "database 0")]
+#[case::other_label("[{from: [{podSelector: {matchLabels: {app: api}}}]}]", "Blocked")]
+#[case::other_port("[{ports: [{port: 9121}]}]", "Blocked")]
+#[case::nobody("[]", "Blocked")]
+#[case::addresses("[{from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]", "partly unknown")]
+fn a_policy_decides_by_the_labels_of_the_client(#[case] ingress: &str, #[case] expected: &str) {
+    let policy = format!(
+        "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: p, namespace: shop}}\nspec: {{podSelector: {{}}, ingress: {ingress}}}"
+    );
+    assert_eq!(summaries(&(redis("") + &application("web", "shop", "REDIS_HOST=redis") + &policy)), expected);
+}
+
+#[test]
+fn five_thousand_equal_connections_are_one() {
+    let clients: String = (0..5000).map(|number| application(&format!("web-{number}"), "shop", "REDIS_HOST=redis")).collect();
+    let clients: Vec<String> = usage(&(redis("") + &clients)).connections.iter().map(Connection::client).collect();
+    assert_eq!(clients, ["Deployment shop/web-0 and 4999 more"]);
+}
+
+#[rstest]
+#[case::cache("", "CACHE_URL=redis://redis", Some(Use::Cache))]
+#[case::celery("", "CELERY_BROKER_URL=redis://redis", Some(Use::Queue))]
+#[case::sidekiq("", "REDIS_URL=redis://redis SIDEKIQ_CONCURRENCY=5", Some(Use::Queue))]
+#[case::sessions("", "REDIS_HOST=redis SESSION_DRIVER=redis", Some(Use::Store))]
+#[case::both("", "CACHE_URL=redis://redis/1 CELERY_BROKER_URL=redis://redis", Some(Use::Queue))]
+#[case::cache_and_more("", "CACHE_URL=redis://redis/1 REDIS_URL=redis://redis", None)]
+#[case::other_broker("", "REDIS_URL=redis://redis CELERY_BROKER_URL=amqp://rabbit", None)]
+#[case::evicts("--maxmemory-policy, allkeys-lru", "REDIS_HOST=redis", Some(Use::Cache))]
+#[case::client_outweighs_settings("--maxmemory-policy, allkeys-lru", "QUEUE_URL=redis://redis", Some(Use::Queue))]
+#[case::nothing("", "REDIS_HOST=redis", None)]
+fn the_use_is_inferred(#[case] arguments: &str, #[case] variables: &str, #[case] expected: Option<Use>) {
+    assert_eq!(usage(&(redis(arguments) + &application("web", "shop", variables))).kind(), expected);
+}
+
+#[test]
+fn debug_output_has_no_password() {
+    let usage = usage(&(redis("") + &application("web", "shop", "REDIS_URL=redis://:hunter2@redis CACHE_URL=redis://:hunter2/@redis")));
+    assert!(usage.connections.len() == 2 && !format!("{usage:?}").contains("hunter2"), "{usage:?}");
+}

@@ -1,0 +1,46 @@
+//! The lines about the applications of a Redis: its use, and what became of their connections.
+
+use crate::{
+    survival::observation::{Attempt, Reach},
+    verdict::survival::Survivals,
+};
+use std::collections::BTreeMap;
+
+const MOST_LINES: usize = 5;
+
+/// A long list is cut, unless `all` are wanted.
+pub(super) fn first_lines(mut lines: Vec<String>, all: bool) -> Vec<String> {
+    if !all && lines.len() > MOST_LINES + 1 {
+        let more = lines.split_off(MOST_LINES).len();
+        lines.push(format!("{more} more; the JSON report lists them"));
+    }
+    lines
+}
+
+/// Connections that fail have findings instead.
+pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
+    let details = || redis.results.values().map(|result| &result.details);
+    let mut by_connection: BTreeMap<usize, Vec<&Attempt>> = BTreeMap::new();
+    details()
+        .flat_map(|details| &details.connections)
+        .for_each(|attempt| by_connection.entry(attempt.connection).or_default().push(attempt));
+    let line = |attempts: Vec<&Attempt>| {
+        let attempt =
+            attempts.iter().max_by_key(|attempt| (attempt.result.fails(), attempt.result == Reach::Works, attempt.after_event))?;
+        let Attempt { clients, setting, address, .. } = attempt;
+        let more = if clients.len() > 1 { format!(" and {} more", clients.len() - 1) } else { String::new() };
+        let (named, reason) =
+            (format!("{setting} of {}{more}", clients.first()?), attempt.reason.as_ref().map(|reason| format!(": {reason}")));
+        match attempt.result {
+            Reach::Works if reason.is_some() => {
+                Some(format!("{named} reaches {address}, with a part unknown{}.", reason.unwrap_or_default()))
+            }
+            Reach::Works => Some(format!("{named} reaches {address}.")),
+            Reach::External => Some(format!("{named} is external and was not tried: {address}.")),
+            Reach::NotTried => Some(format!("{named} is unknown and was not tried{}.", reason.unwrap_or_default())),
+            _ => None,
+        }
+    };
+    let purpose = details().find_map(|details| details.purpose.as_ref()).map(|purpose| format!("It is used as {purpose}."));
+    purpose.into_iter().chain(first_lines(by_connection.into_values().filter_map(line).collect(), false)).collect()
+}

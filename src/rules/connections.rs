@@ -1,0 +1,187 @@
+//! The rules about the connections of applications. The manifests predict each fault, and a run tries it.
+
+use crate::{
+    manifest::applications::{Connection, Dial, Fault, FaultKind, Login, Via},
+    rules::{Facts, Rule, explanation::Explanation},
+    survival::{
+        Severity,
+        observation::{Attempt, Observation, Reach},
+    },
+    verdict::finding::Finding,
+};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        id: "client-url-invalid",
+        explanation: "Most client libraries refuse such a URL, or take a part of the password for the host.",
+        fix: "Write `redis://user:password@host:port/database`, with the password percent-encoded.",
+        example: Some(["application: {REDIS_URL: 'redis://redis:tcp'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "client-host-not-found",
+        explanation: "The host of an application leads to no Redis. It is a warning if other applications reach the Redis of these \
+            manifests, because the Service may be deployed from elsewhere.",
+        fix: "Give the application the name of a Service that selects Redis.",
+        example: Some(["application: {REDIS_HOST: redis-master}", "application: {REDIS_HOST: redis.example.org}"]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "client-wrong-port",
+        explanation: "An application connects to the port of the Service. In Docker Compose it connects to the port of the container, not \
+            to the published one.",
+        fix: "Give the application a port that leads to Redis.",
+        example: Some(["application: {REDIS_URL: 'redis://redis:6380'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "client-tls-mismatch",
+        explanation: "A port of Redis speaks either TLS or plain text.",
+        fix: "Use `rediss://` for the `tls-port` of Redis, and `redis://` for its `port`.",
+        example: Some(["application: {REDIS_URL: 'rediss://redis'}", "application: {REDIS_URL: 'redis://redis'}"]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "client-blocked",
+        explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach each other only on a common network.",
+        fix: "Admit the application in the policy, or put both services on one network.",
+        example: Some([
+            "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {tier: backend}}}]}]}",
+            "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {}}]}]}",
+        ]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "client-cannot-log-in",
+        explanation: "Redis answers the application with `NOAUTH` or `WRONGPASS`.",
+        fix: "Give the application the user and password of Redis, from the same Secret or variable.",
+        example: Some([
+            "application: {REDIS_URL: 'redis://redis'}\nredis.conf: requirepass example",
+            "application: {REDIS_URL: 'redis://:example@redis'}\nredis.conf: requirepass example",
+        ]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "acl-user-lost",
+        explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file nor a snapshot holds users, and \
+            replicas do not get them.",
+        fix: "Define the user in the config file. Or set `aclfile` to a file on the volume, and run `ACL SAVE` on every Redis.",
+        example: Some([
+            "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on",
+            "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on\nredis.conf: aclfile /data/users.acl",
+        ]),
+        ..Rule::UNKNOWN
+    },
+    Rule {
+        id: "client-reaches-replica",
+        explanation: "A replica answers writes with `READONLY`. After a failover the old master is a replica, so its name is no address \
+            for writing.",
+        fix: "Let the application find the master through the Sentinels, or through a proxy that follows it.",
+        example: Some([
+            "application: {REDIS_HOST: redis-0.redis}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+            "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        ]),
+        ..Rule::UNKNOWN
+    },
+];
+
+fn id(kind: Option<FaultKind>) -> &'static str {
+    match kind {
+        Some(FaultKind::Url) => "client-url-invalid",
+        Some(FaultKind::Host) => "client-host-not-found",
+        Some(FaultKind::Port) => "client-wrong-port",
+        Some(FaultKind::Tls) => "client-tls-mismatch",
+        Some(FaultKind::Blocked) => "client-blocked",
+        Some(FaultKind::Login) => "client-cannot-log-in",
+        Some(FaultKind::UserLost) => "acl-user-lost",
+        Some(FaultKind::Replica) => "client-reaches-replica",
+        None => "clients-cannot-connect",
+    }
+}
+
+/// One finding for each connection that failed in the observation or, without one, that would fail.
+pub(crate) fn of_connections(facts: &Facts<'_>, observation: Option<&Observation>) -> Vec<Finding> {
+    let finding = |(index, connection): (usize, &Connection)| {
+        let Some(observation) = observation else { return predicted(connection) };
+        let attempts = || observation.connections.iter().filter(|attempt| attempt.connection == index);
+        let finding = match attempts().find(|attempt| attempt.result.fails()) {
+            Some(attempt) if attempt.result == Reach::Faulty => predicted(connection),
+            Some(attempt) => observed(connection, attempt, observation),
+            // The master may be the same pod again.
+            None if attempts().next().is_some() && connection.fault.as_ref()?.kind == FaultKind::Replica => predicted(connection),
+            None if attempts().next().is_some() && attempts().all(|attempt| attempt.result == Reach::NotTried) => {
+                // An unhealthy deployment has a finding of its own.
+                predicted(connection).filter(|_| observation.before.problems.is_empty())
+            }
+            None => None,
+        };
+        finding.map(|finding| Finding { events: Vec::from_iter(observation.event), ..finding })
+    };
+    facts.usage.connections.iter().enumerate().filter_map(finding).collect()
+}
+
+fn predicted(connection: &Connection) -> Option<Finding> {
+    let Fault { kind, why, place } = connection.fault.as_ref()?;
+    let is_certain = !matches!(kind, FaultKind::UserLost | FaultKind::Replica);
+    let (verb, when) = if is_certain {
+        ("cannot use", "")
+    } else {
+        ("would lose", if *kind == FaultKind::UserLost { " at a restart" } else { " at a failover" })
+    };
+    let explanation = Explanation { why: format!("{}{when}: {why}", start(connection, verb)), ..Explanation::default() };
+    finding(connection, Some(*kind), explanation.at(place.clone()).predicted().certain_if(is_certain))
+}
+
+fn observed(connection: &Connection, attempt: &Attempt, observation: &Observation) -> Option<Finding> {
+    let dial = connection.dial.as_ref()?;
+    let worked = observation.is_upgrade()
+        || observation.connections.iter().any(|other| other.connection == attempt.connection && other.result == Reach::Works);
+    let has_user = matches!(dial.login, Login::Given { user: Some(_), .. });
+    let (kind, why) = match attempt.result {
+        Reach::ReadOnly if is_reported_for_service(dial, observation) => return None,
+        Reach::ReadOnly if attempt.after_event => (Some(FaultKind::Replica), "it stays with the old master, which is a replica"),
+        Reach::ReadOnly => (Some(FaultKind::Replica), "its address leads to a replica"),
+        Reach::LoginRefused if has_user && worked => (Some(FaultKind::UserLost), "Redis no longer has its ACL user"),
+        Reach::LoginRefused => (Some(FaultKind::Login), "Redis refuses its login"),
+        Reach::NeedlessPassword => (Some(FaultKind::Login), "it sends a password, which most libraries fail on if Redis has none"),
+        Reach::Unresolved => (Some(FaultKind::Host), "its host has no address"),
+        _ => (None, "Redis is running, and this connection fails"),
+    };
+    // The manifests show the cause of what the run saw, unless they predict something for later.
+    let known = connection
+        .fault
+        .as_ref()
+        .filter(|fault| kind == Some(fault.kind) && fault.kind != FaultKind::Replica || fault.kind < FaultKind::Login);
+    let when = if attempt.after_event { " after the event" } else { "" };
+    let why = format!("{}{when}: {}", start(connection, "cannot use"), known.map_or(why, |fault| &fault.why));
+    let explanation = Explanation { why, ..Explanation::default() }.at(known.map_or(&connection.place, |fault| &fault.place).clone());
+    let explanation = explanation.quote(attempt.reason.as_deref()).certain_if(attempt.result != Reach::NeedlessPassword);
+    finding(connection, known.map(|fault| fault.kind).or(kind), explanation)
+}
+
+/// Whether `service-selects-replicas` says it.
+fn is_reported_for_service(dial: &Dial, observation: &Observation) -> bool {
+    let is_sampled = observation
+        .services
+        .iter()
+        .any(|sample| sample.service == dial.service.name && sample.read_only > 0 && sample.application.is_some());
+    is_sampled
+        || dial.via == Via::Service
+            && observation.faults.iter().any(|fault| fault.stranded.is_some())
+            && observation.route.service() == Some(&dial.service.name)
+}
+
+/// `Deployment shop/web cannot use redis:6379 (REDIS_URL)`.
+fn start(connection: &Connection, verb: &str) -> String {
+    let address = if connection.address.is_empty() { "its URL" } else { &connection.address };
+    format!("{} {verb} {address} ({})", connection.client(), connection.setting)
+}
+
+fn finding(connection: &Connection, kind: Option<FaultKind>, mut explanation: Explanation) -> Option<Finding> {
+    let severity = if explanation.certain && connection.doubt.is_none() { Severity::Error } else { Severity::Warning };
+    explanation.evidence.clear();
+    explanation.subject = connection.workload.to_string();
+    let mut finding = explanation.into_finding(Rule::all().find(|rule| rule.id == id(kind))?, "");
+    finding.text.extend(connection.doubt.map(|doubt| format!(" This is a warning, because {doubt}.")));
+    Some(Finding { severity, ..finding })
+}
