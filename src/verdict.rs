@@ -19,7 +19,7 @@ pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
 pub use exit::{Ending, Exit};
 pub use findings::Reported;
-pub(crate) use findings::SURVIVAL;
+pub(crate) use findings::{CAUSE_UNKNOWN, SURVIVAL};
 pub use guarantee::{Counts, Guarantee, Standing};
 pub use history::History;
 use history::Span;

@@ -2,7 +2,12 @@
 
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Command, Stdio},
+};
 use tempfile::TempDir;
 
 const REDIS: &str = "# The queue.
@@ -55,7 +60,7 @@ fn faults_behind_one_another_are_fixed_and_nothing_else_changes() {
     let fix = "fix redis.yaml --event pod-deleted --write --unsafe";
     let (exit, fixed) = report(folder.path(), fix);
     let ids: Vec<&Value> = fixed["fixes"].as_array().expect("fixes").iter().map(|fix| &fix["finding"]["id"]).collect();
-    let expected = ["manifests-do-not-start", "manifests-do-not-start", "container-does-not-start", "data-on-no-volume"];
+    let expected = ["manifests-do-not-start", "manifests-do-not-start", "misspelt-setting", "data-on-no-volume"];
     assert_eq!(json!([exit, ids]), json!([0, expected]), "{fixed:#}");
     assert_eq!(read(&folder), healthy);
     let (exit, again) = report(folder.path(), fix);
@@ -80,7 +85,7 @@ fn a_fix_that_endangers_existing_data_is_shown_but_not_written() {
 }
 
 #[rstest]
-#[case::a_claim("kind: Deployment", "claimName: redis-data}}]\n  strategy:\n    type: Recreate\n---")]
+#[case::a_claim("kind: Deployment", "claimName: redis-data\n  strategy: {type: Recreate}\n---")]
 #[case::a_claim_template("kind: StatefulSet", "volumeClaimTemplates")]
 fn a_redis_without_a_volume_gets_one(#[case] kind: &str, #[case] expected: &str) {
     let (bare, _) = REDIS.split_once("        volumeMounts").expect("mounts");
@@ -155,6 +160,25 @@ fn a_change_that_does_not_help_is_dropped() {
     let (exit, _, stderr) = run(folder.path(), "fix redis.yaml --event pod-deleted --write --unsafe");
     assert!(exit == 1 && stderr.contains("is dropped: the finding is still there"), "{stderr}");
     assert_eq!(read(&folder), manifests);
+}
+
+#[test]
+fn an_interrupted_fix_prints_what_it_has_proven_and_writes_nothing() {
+    let faulty = REDIS.replace("--appendonly", "--apendonly").replace("/data}", "/var/lib/redis}");
+    let folder = folder(&faulty);
+    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    program.args("fix redis.yaml --event pod-deleted --write --unsafe".split(' ')).current_dir(&folder);
+    let mut fix = program.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program");
+    let mut progress = BufReader::new(fix.stderr.take().expect("a pipe")).lines();
+    assert!(progress.any(|line| line.expect("text").contains("trying a change for data-on-no-volume")));
+    assert!(Command::new("kill").args(["-INT", &fix.id().to_string()]).status().expect("kill").success());
+    let output = fix.wait_with_output().expect("an end");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.code() == Some(130) && text.contains("fixed: misspelt-setting") && text.contains("+        args: [--appendonly"),
+        "{text}"
+    );
+    assert_eq!(read(&folder), faulty);
 }
 
 #[rstest]

@@ -12,6 +12,13 @@ Feature: Failover of a replicated Redis
       When "failover" happens to it
       Then what was acknowledged is kept as far as the manifests promise
 
+    @long @disruptive @failover
+    Scenario: the first master freezes
+      Given Redis runs with only what it needs
+      And clients have written to it
+      When the last fault of "failover" happens to it
+      Then what was acknowledged is kept as far as the manifests promise
+
   @GEN-7
   Rule: A master that is cut off from its peers is replaced, and rejoins when the network heals
 

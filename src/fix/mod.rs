@@ -1,5 +1,6 @@
 //! Tries the change of each rule on a copy, and keeps it if the finding is gone and nothing got worse.
 
+mod guard;
 mod request;
 mod search;
 mod tree;
@@ -50,10 +51,10 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
         here: here.clone(),
     };
     let targets = deployments.iter().map(|deployment| Target::of(deployment, request)).collect();
-    let found = cancel.run_until_cancelled(Box::pin(search.run(&original, targets))).await;
+    let found = Box::pin(search.run(&original, targets, cancel)).await;
     env::set_current_dir(&here).context("the current folder cannot be entered again")?;
-    let (tree, mut fixed) = found.ok_or_else(interrupted)??;
-    if request.write {
+    let (tree, mut fixed) = found?;
+    if request.write && !cancel.is_cancelled() {
         fixed.written = original.write(&tree)?.iter().map(|path| relative(&here, path)).collect();
     }
     Ok(fixed)

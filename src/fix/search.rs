@@ -1,18 +1,27 @@
 //! The search for fixes: one finding after the other, each change tried on every deployment that reads its files.
 
-use super::{request::Request, tree::Tree, trial::Trial};
+use super::{
+    guard::{self, Passed},
+    request::Request,
+    tree::Tree,
+    trial::Trial,
+};
 use crate::{
     manifest::{
-        Edit, ManifestError, ManifestSet,
+        Edit, ManifestError, ManifestSet, Releases,
         compose::STAND_IN_PASSWORD,
         inventory::{Candidate, Deployment},
         normal,
     },
     problem::Problem,
     redact::Redactor,
-    report::{Fixed, Tried},
+    report::{Fixed, NotFixed, Tried},
     rules,
-    verdict::{Exit, Reported, finding::Fix as Advice, survival::Event},
+    verdict::{
+        Ending, Exit, Reported,
+        finding::{Basis, Fix as Advice},
+        survival::Event,
+    },
 };
 use anyhow::Context as _;
 use std::{
@@ -20,6 +29,7 @@ use std::{
     env,
     path::{Path, PathBuf},
 };
+use tokio_util::sync::CancellationToken;
 
 /// More faults than any real deployment has behind one another. It ends fixes that undo each other.
 const MOST_FIXES: usize = 25;
@@ -51,11 +61,24 @@ pub(super) struct Target {
 }
 
 /// The state of a search.
+#[derive(Default)]
 struct Progress {
     tree: Tree,
     targets: Vec<Target>,
     fixes: Vec<Tried>,
+    dropped: Vec<NotFixed>,
+    /// The endings of the system's guarantees before and after, if a system was named.
+    guarantees: Vec<Ending>,
     redactor: Redactor,
+}
+
+/// A change that helped.
+#[derive(Default)]
+struct Tested {
+    /// The new results of the deployments that read it, by their index.
+    trials: Vec<(usize, Trial)>,
+    migration: Vec<String>,
+    preparations: Vec<String>,
 }
 
 impl Target {
@@ -86,39 +109,52 @@ impl Target {
         edits.iter().filter_map(Edit::file).any(|file| normal(file).ancestors().any(|above| self.sources.contains(above)))
     }
 
-    async fn load(&self, folder: &Path) -> Result<Result<ManifestSet, ManifestError>, Problem> {
+    async fn load(&self, folder: &Path) -> Result<Result<(ManifestSet, Releases), ManifestError>, Problem> {
         env::set_current_dir(folder).context("the copy cannot be entered")?;
-        Ok(self.candidate.load().await.loaded.map(|(set, _)| set))
+        Ok(self.candidate.load().await.loaded)
     }
 }
 
 impl Search<'_> {
-    pub(super) async fn run(&self, original: &Tree, targets: Vec<Target>) -> Result<(Tree, Fixed), Problem> {
-        let mut progress = Progress { tree: original.clone(), targets: Vec::new(), fixes: Vec::new(), redactor: Redactor::default() };
+    /// The fixed tree and the report. After an interruption they hold what was proven until then.
+    pub(super) async fn run(&self, original: &Tree, targets: Vec<Target>, cancel: &CancellationToken) -> Result<(Tree, Fixed), Problem> {
+        let mut progress = Progress { tree: original.clone(), ..Progress::default() };
+        let ended = cancel.run_until_cancelled(Box::pin(self.search(original, targets, &mut progress))).await;
+        ended.filter(|_| !cancel.is_cancelled()).transpose()?;
+        let Progress { tree, targets, fixes, mut dropped, guarantees, redactor } = progress;
+        let unfixed: Vec<Reported> = targets.iter().flat_map(|target| target.trial.failures(&target.required())).collect();
+        dropped.retain(|one| unfixed.iter().any(|Reported { finding, .. }| (&finding.id, &finding.subject) == (&one.id, &one.subject)));
+        let (first, last): (Vec<Trial>, Vec<Trial>) = targets.into_iter().map(|target| (target.first, target.trial)).unzip();
+        let mut results = [first, last].map(Trial::together).map(|trial| (trial.verdict, trial.ending));
+        results.iter_mut().zip(guarantees).for_each(|(result, ending)| result.1 = ending);
+        if cancel.is_cancelled() {
+            results[1].1 = Ending { exit: Exit::Interrupted, reason: "the report has what was proven until then".into() };
+        }
+        let diff = original.diff(&tree, &self.here, &redactor);
+        Ok((tree, Fixed { fixes, unfixed, dropped, diff, results, written: Vec::new() }))
+    }
+
+    async fn search(&self, original: &Tree, targets: Vec<Target>, progress: &mut Progress) -> Result<(), Problem> {
         let (mut open, mut done) = (targets, 0);
         while !open.is_empty() {
             for target in open {
-                self.begin(target, &mut progress).await?;
+                self.begin(target, progress).await?;
             }
             for index in done..progress.targets.len() {
-                self.repair(index, &mut progress).await?;
+                self.repair(index, progress).await?;
             }
-            (done, open) = (progress.targets.len(), self.no_longer_the_same(&mut progress).await?);
+            (done, open) = (progress.targets.len(), self.no_longer_the_same(progress).await?);
         }
-        let Progress { tree, targets, fixes, redactor } = progress;
-        let unfixed = targets.iter().flat_map(|target| target.trial.failures(&target.required())).collect();
-        let (first, last): (Vec<Trial>, Vec<Trial>) = targets.into_iter().map(|target| (target.first, target.trial)).unzip();
-        let mut results = [first, last].map(Trial::together).map(|trial| (trial.verdict, trial.ending));
-        if let Some(system) = &self.system {
-            (self.request.progress)("testing the guarantees");
-            if results[0].1.exit != Exit::Unusable {
-                results[0].1 = Trial::run(&self.copy(original, "old")?, system).await?.ending;
-            }
-            let is_changed = fixes.iter().any(|fix| fix.applied);
-            results[1].1 = if is_changed { Trial::run(&self.copy(&tree, "new")?, system).await?.ending } else { results[0].1.clone() };
+        let Some(system) = &self.system else { return Ok(()) };
+        (self.request.progress)("testing the guarantees");
+        let mut before = Trial::together(progress.targets.iter().map(|target| target.first.clone()).collect()).ending;
+        if before.exit != Exit::Unusable {
+            before = Trial::run(&self.copy(original, "old")?, system).await?.ending;
         }
-        let diff = original.diff(&tree, &self.here, &redactor);
-        Ok((tree, Fixed { fixes, unfixed, diff, results, written: Vec::new() }))
+        let is_changed = progress.fixes.iter().any(|fix| fix.applied);
+        let after = if is_changed { Trial::run(&self.copy(&progress.tree, "new")?, system).await?.ending } else { before.clone() };
+        progress.guarantees = vec![before, after];
+        Ok(())
     }
 
     /// Tests a deployment as it is, after repairing YAML that `verify` could not even read.
@@ -129,7 +165,7 @@ impl Search<'_> {
             let Some(edited) = rules::repair_yaml(&error).and_then(|edits| progress.tree.edited(&self.here, &edits)) else { break };
             let finding = rules::failed_start(error.place().file.display().to_string(), error.to_string(), Some(error.place()));
             let finding = Reported::new(finding, &target.arguments().pop().unwrap_or_default(), None);
-            progress.fixes.push(Tried { finding, migration: Vec::new(), applied: true });
+            progress.fixes.push(Tried { finding, migration: Vec::new(), preparations: Vec::new(), applied: true });
             (progress.tree, target.untested) = (edited, None);
             unreadable.get_or_insert(error.to_string());
         }
@@ -161,48 +197,85 @@ impl Search<'_> {
 
     /// Whether the change of the failure's rule was applied.
     async fn try_change(&self, index: usize, mut failure: Reported, progress: &mut Progress) -> Result<bool, Problem> {
-        let (old, id) = (self.copy(&progress.tree, "old")?, failure.finding.id.clone());
-        let Ok(set) = progress.targets[index].load(&old).await? else { return Ok(false) };
+        let Ok((set, releases)) = progress.targets[index].load(&self.copy(&progress.tree, "old")?).await? else { return Ok(false) };
         progress.redactor.objects(set.objects.iter().map(|object| &object.json));
-        let edits = rules::repair(&set, &failure.finding).unwrap_or_default();
+        let edits = rules::repair(&set, &releases, &failure.finding).unwrap_or_default();
         // The user's password is not the stand-in.
         let edited = progress.tree.edited(&self.here, &edits).filter(|tree| !tree.has(STAND_IN_PASSWORD));
-        let Some(edited) = edited else { return Ok(false) };
-        (self.request.progress)(&format!("trying a change for {id}"));
-        let (new, mut trials, mut migration) = (self.copy(&edited, "new")?, Vec::new(), Vec::new());
-        let others = (0..progress.targets.len()).filter(|other| *other != index && progress.targets[*other].reads(&edits));
-        for reader in [index].into_iter().chain(others) {
-            let target = &progress.targets[reader];
-            let (after, steps) = match &target.untested {
-                Some(reason) => (Err(anyhow::anyhow!("{reason}").into()), Ok(Vec::new())),
-                None if self.request.what.is_local => {
-                    futures::join!(self.verify(target, &new), self.migration(target, &old, &new, &failure))
-                }
-                None => (self.verify(target, &new).await, self.migration(target, &old, &new, &failure).await),
-            };
-            let objection = match &after {
-                // A change may make the manifests unreadable.
-                Err(problem) => Some(format!("{:#}", problem.error)),
-                Ok(after) if reader == index => target.trial.objection(after, &failure, &target.required()),
-                Ok(after) => target.trial.harm(after).map(|harm| format!("in {}, {harm}", target.candidate.name())),
-            };
-            if let Some(objection) = objection {
-                (self.request.progress)(&format!("the change for {id} is dropped: {objection}"));
+        let tested = match &edited {
+            None if edits.is_empty() => Err("it takes a decision or a value that the files do not hold".into()),
+            None => Err("its line is generated, in a file that is not yours, or in a YAML anchor that others share".into()),
+            Some(edited) => self.test(index, &failure, edited, &edits, progress).await?,
+        };
+        let (id, subject) = (failure.finding.id.clone(), failure.finding.subject.clone());
+        let (edited, Tested { trials, migration, preparations }) = match (edited, tested) {
+            (Some(edited), Ok(tested)) => (edited, tested),
+            (edited, tested) => {
+                let reason = tested.err().unwrap_or_default();
+                edited.iter().for_each(|_| (self.request.progress)(&format!("the change for {id} is dropped: {reason}")));
+                let diff = edited.map(|edited| progress.tree.diff(&edited, &self.here, &progress.redactor)).unwrap_or_default();
+                progress.dropped.push(NotFixed { id, subject, reason, diff });
                 return Ok(false);
             }
-            let steps: Vec<String> = steps?.into_iter().filter(|step| !migration.contains(step)).collect();
-            migration.extend(steps);
-            trials.push((reader, after?));
-        }
+        };
         let text = failure.finding.fix.take().map(|fix| fix.text).unwrap_or_default();
-        failure.finding.fix = Some(Advice { text, verified: true, safe_for_existing_data: migration.is_empty(), kind: None });
+        // A prediction falls silent with any edit that looks right.
+        let verified = failure.finding.basis == Basis::Observed;
+        failure.finding.fix = Some(Advice { text, verified, safe_for_existing_data: migration.is_empty(), kind: None });
         let applied = migration.is_empty() || !self.request.write || self.request.with_unsafe;
         if applied {
             progress.tree = edited;
             trials.into_iter().for_each(|(reader, trial)| progress.targets[reader].trial = trial);
         }
-        progress.fixes.push(Tried { finding: failure, migration, applied });
+        progress.fixes.push(Tried { finding: failure, migration, preparations, applied });
         Ok(applied)
+    }
+
+    /// Guards, runs and rolls out a change on each deployment that reads its files. The inner error is why it is dropped.
+    async fn test(
+        &self,
+        index: usize,
+        failure: &Reported,
+        edited: &Tree,
+        edits: &[Edit],
+        progress: &Progress,
+    ) -> Result<Result<Tested, String>, Problem> {
+        (self.request.progress)(&format!("trying a change for {}", failure.finding.id));
+        let (old, new, mut tested) = (self.copy(&progress.tree, "old")?, self.copy(edited, "new")?, Tested::default());
+        let others = (0..progress.targets.len()).filter(|other| *other != index && progress.targets[*other].reads(edits));
+        for reader in [index].into_iter().chain(others) {
+            let target = &progress.targets[reader];
+            let named = |reason: String| if reader == index { reason } else { format!("in {}, {reason}", target.candidate.name()) };
+            let guarded = match (&target.untested, target.load(&old).await?, target.load(&new).await?) {
+                (Some(reason), ..) => Err(reason.clone()),
+                (_, Err(error), _) | (_, _, Err(error)) => Err(error.to_string()),
+                (_, Ok((before, _)), Ok((after, _))) => {
+                    guard::judge(&before, &after, &failure.finding.subject).map(|passed| (before, passed))
+                }
+            };
+            let (before, Passed { workloads, risks, preparations }) = match guarded {
+                Ok(guarded) => guarded,
+                Err(reason) => return Ok(Err(named(reason))),
+            };
+            let (after, rollout) = if self.request.what.is_local {
+                futures::join!(self.verify(target, &new), self.roll_out(target, &before, &new))
+            } else {
+                (self.verify(target, &new).await, self.roll_out(target, &before, &new).await)
+            };
+            let objection = match &after {
+                Err(problem) => Some(format!("{:#}", problem.error)),
+                Ok(after) if reader == index => target.trial.objection(after, failure, &target.required()),
+                Ok(after) => target.trial.harm(after),
+            };
+            if let Some(objection) = objection {
+                return Ok(Err(named(objection)));
+            }
+            let steps = risks.into_iter().chain(rollout?.of_workloads(&workloads).migration(&failure.finding));
+            steps.for_each(|step| push_new(&mut tested.migration, step));
+            preparations.into_iter().for_each(|step| push_new(&mut tested.preparations, step));
+            tested.trials.push((reader, after?));
+        }
+        Ok(Ok(tested))
     }
 
     /// The overlays that gave the Redis of another one before the fixes, and give another now.
@@ -230,14 +303,18 @@ impl Search<'_> {
         Trial::run(folder, &[&self.options[..], &target.selection, &target.arguments()].concat()).await
     }
 
-    /// Rolls the change out over data, and returns what makes that unsafe.
-    async fn migration(&self, target: &Target, old: &Path, new: &Path, failure: &Reported) -> Result<Vec<String>, Problem> {
-        // The old manifests are rendered here, with their own values.
-        let set = target.load(old).await?.context("the old manifests cannot be read again")?;
+    /// Rolls the change out over data. The old manifests are rendered already, with their own values.
+    async fn roll_out(&self, target: &Target, set: &ManifestSet, new: &Path) -> Result<Trial, Problem> {
         let rendered = self.scratch.join("old.yaml");
         std::fs::write(&rendered, set.to_yaml()?).context("the old manifests cannot be written")?;
         let mut upgrade = vec!["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
         upgrade.extend((!target.candidate.with.is_empty()).then(|| "--from-supplied".into()));
-        Ok(Trial::run(new, &[&self.options[..], &upgrade, &target.arguments()].concat()).await?.migration(&failure.finding))
+        Trial::run(new, &[&self.options[..], &upgrade, &target.arguments()].concat()).await
+    }
+}
+
+fn push_new(steps: &mut Vec<String>, step: String) {
+    if !steps.contains(&step) {
+        steps.push(step);
     }
 }

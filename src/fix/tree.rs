@@ -10,12 +10,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     io::Write as _,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf},
 };
 
-/// The content of each file, by its absolute path.
+/// The content of each file by its absolute path, and the files that are executable.
 #[derive(Clone, Default)]
-pub(super) struct Tree(BTreeMap<PathBuf, Vec<u8>>);
+pub(super) struct Tree(BTreeMap<PathBuf, Vec<u8>>, BTreeSet<PathBuf>);
 
 impl Tree {
     /// Reads these files and folders. Paths are relative to `here`.
@@ -26,6 +27,9 @@ impl Tree {
             let unreadable = || format!("cannot read {}", path.display());
             if path.is_file() {
                 tree.0.insert(path.clone(), fs::read(&path).with_context(unreadable)?);
+                if path.metadata().with_context(unreadable)?.mode() & 0o111 != 0 {
+                    tree.1.insert(path);
+                }
             } else if path.is_dir() && !path.ends_with(".git") && !path.ends_with(".redis-conformance") && seen.insert(path.canonicalize()?)
             {
                 let entries =
@@ -43,6 +47,9 @@ impl Tree {
         for (path, content) in &self.0 {
             copy(path).parent().map(fs::create_dir_all).transpose()?;
             fs::write(copy(path), content).with_context(|| format!("cannot copy {}", path.display()))?;
+            if self.1.contains(path) {
+                fs::set_permissions(copy(path), fs::Permissions::from_mode(0o755))?;
+            }
         }
         Ok(copy(here))
     }
@@ -90,6 +97,11 @@ impl Tree {
                 let metadata = fs::File::options().append(true).open(&real)?.metadata()?;
                 let mut file = tempfile::NamedTempFile::new_in(real.parent().unwrap_or(Path::new("/")))?;
                 file.write_all(content)?;
+                match fchown(&file, Some(metadata.uid()), Some(metadata.gid())) {
+                    // Only root can give a file away. Others get it, as with an editor.
+                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Err(error),
+                    _ => {}
+                }
                 file.as_file().set_permissions(metadata.permissions())?;
                 Ok((path.clone(), real, file))
             };

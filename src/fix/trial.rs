@@ -40,6 +40,9 @@ impl Trial {
         let output = command.current_dir(folder).stdin(Stdio::null()).kill_on_drop(true).output().await;
         let output = output.context("this program cannot be started again")?;
         let exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == output.status.code()).unwrap_or(Exit::Unusable);
+        if exit == Exit::Interrupted {
+            return Err(Problem::interrupted());
+        }
         let Ok(report) = serde_json::from_slice::<Report>(&output.stdout) else {
             let stderr = String::from_utf8_lossy(&output.stderr);
             return Err(Problem {
@@ -69,8 +72,8 @@ impl Trial {
             finding.severity == Severity::Error || causes.contains(index) || finding.accepted.is_none() && is_predicted(finding)
         };
         let mut failures: Vec<Reported> = findings.iter().enumerate().filter(fails).map(|(_, reported)| reported.clone()).collect();
-        // A fault of the Sentinels can hold up an election for several times `failover-timeout`, in every trial that still has it.
-        failures.sort_by_key(|reported| !reported.finding.id.starts_with("sentinel-"));
+        // Errors go first. A fault of the Sentinels can hold up an election for several times `failover-timeout`, in every trial that has it.
+        failures.sort_by_key(|Reported { finding, .. }| (finding.severity != Severity::Error, !finding.id.starts_with("sentinel")));
         failures
     }
 
@@ -108,12 +111,19 @@ impl Trial {
         Some(format!("{} got worse: {}", worse.what, worse.why.join("; ")))
     }
 
+    /// Only the results of these workloads: a neighbour loses at a restart what it lost before.
+    pub(super) fn of_workloads(mut self, workloads: &BTreeSet<String>) -> Self {
+        self.verdict.scenarios.retain(|scenario| scenario.survival.as_ref().is_none_or(|survival| workloads.contains(&survival.redis)));
+        self
+    }
+
     /// For a trial of the upgrade: why the rollout endangers existing data, and what to do. Empty if it is safe.
     pub(super) fn migration(&self, fixed: &Finding) -> Vec<String> {
         let mut results = self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
         // An upgrade that was not tried shows nothing.
         let has_results = self.verdict.events().next().is_some() || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
-        let keeps_data = results.all(|(_, result)| result.acknowledged > 0 && !result.loses() && !result.stays_down());
+        let keeps_data =
+            results.all(|(_, result)| result.acknowledged > 0 && (!result.loses() || result.details.may_lose_data) && !result.stays_down());
         if has_results && keeps_data && !self.has("update-refused") {
             return Vec::new();
         }

@@ -1,40 +1,36 @@
 //! Changes the text of a manifest in place, so that comments, order and line ends stay.
 
-use super::{Object, Place, pointer, scalar, tree::Mark};
-use granit_parser::{Event, Parser, Span, StructureStyle};
+mod style;
+mod syntax;
+
+use super::{Object, Place, pointer};
 use serde_json::Value;
 use std::{ops::Range, path::Path};
+use style::{Style, flow};
+use syntax::{Node, Syntax, indentation, line_start};
 
-/// A value may follow its name this many lines later.
+/// A value may follow its name this many lines later, or as long as the lines are indented below it.
 const REACH: usize = 4;
+
+type Splice = (Range<usize>, String);
 
 /// One change of one file.
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
     /// Gives the key or list entry at `place` this value, below these new keys if there are any.
     Set { place: Place, is_entry: bool, keys: Vec<String>, value: Value },
-    /// Appends to the list of the key at `place`.
+    /// Appends to the list of the key at `place`, or to its command line if that is one text.
     Push { place: Place, values: Vec<Value> },
-    /// Puts values before the entries of that list.
-    Prepend { place: Place, values: Vec<Value> },
     /// Replaces the first `from` behind the first `after`, from the line of `place` on.
     Replace { place: Place, after: String, from: String, to: String },
     /// Inserts lines above this one, with its indentation.
     Insert { place: Place, lines: Vec<String> },
+    /// Removes this line.
+    Remove { place: Place },
     /// Appends a document to the file.
     Document { place: Place, object: Value },
     /// The first of these that fits the text. All are in one file.
     FirstOf(Vec<Self>),
-}
-
-/// A value with its position in the text.
-struct Node {
-    range: Range<usize>,
-    mark: Mark,
-    is_flow: bool,
-    is_list: bool,
-    /// The entries of a list; the keys and values of a map in turn.
-    children: Vec<Node>,
 }
 
 impl Edit {
@@ -49,78 +45,78 @@ impl Edit {
         Self::Set { place: object.place_of(known), is_entry, keys, value: value.into() }
     }
 
+    /// Appends to a list of an object, which may be missing.
+    pub(crate) fn push(object: &Object, at: &str, value: Value) -> Self {
+        match object.at(at) {
+            Some(Value::Array(_)) => Self::Push { place: object.place_of(at), values: vec![value] },
+            _ => Self::set(object, at, vec![value]),
+        }
+    }
+
     pub(crate) fn replace(place: &Place, after: &str, from: &str, to: impl Into<String>) -> Self {
         Self::Replace { place: place.clone(), after: after.into(), from: from.into(), to: to.into() }
     }
 
     pub(crate) fn file(&self) -> Option<&Path> {
         match self {
-            Self::Set { place, .. } | Self::Push { place, .. } | Self::Prepend { place, .. } | Self::Replace { place, .. } => {
-                Some(&place.file)
-            }
-            Self::Insert { place, .. } | Self::Document { place, .. } => Some(&place.file),
+            Self::Set { place, .. } | Self::Push { place, .. } | Self::Replace { place, .. } => Some(&place.file),
+            Self::Insert { place, .. } | Self::Remove { place } | Self::Document { place, .. } => Some(&place.file),
             Self::FirstOf(edits) => edits.first()?.file(),
         }
     }
 
-    /// What to put where, with `\n` for line ends.
-    fn splice(&self, text: &str) -> Option<(Range<usize>, String)> {
-        match self {
+    /// What to put where, with `\n` for line ends. Text that an alias repeats elsewhere is never changed.
+    fn splice(&self, text: &str, syntax: &Syntax) -> Option<Splice> {
+        let style = Style::of(text, &syntax.documents);
+        let (splice, changed) = match self {
             Self::Set { place, is_entry, keys, value } => {
-                let documents = parse(text)?;
-                let node = find(&documents, place, *is_entry).or_else(|| find(&documents, place, !is_entry))?;
-                let value = keys.iter().rev().fold(value.clone(), |value, key| serde_json::json!({ key: value }));
-                match (keys.is_empty(), node.is_flow, node.children.last()) {
-                    (true, false, Some(_)) if node.is_list => None,
-                    (true, ..) => Some((node.range.clone(), flow(&value))),
-                    _ if node.is_list => None,
-                    (false, _, None) => Some((node.range.clone(), flow(&value))).filter(|_| node.is_flow),
-                    (false, true, Some(last)) => {
-                        Some((last.range.end..last.range.end, format!(", {}", flow(&value).strip_prefix('{')?.strip_suffix('}')?)))
+                let node = syntax.find(text, place, *is_entry).or_else(|| syntax.find(text, place, !is_entry))?;
+                let splice = match keys.split_first() {
+                    None => replaced(text, node, value, style),
+                    Some((key, below)) => {
+                        let value = below.iter().rev().fold(value.clone(), |value, key| serde_json::json!({ key: value }));
+                        with_key(text, node, key, &value, style)?
                     }
-                    (false, false, Some(last)) => Some(below(text, last, block(&value, node.children[0].mark.column - 1))),
-                }
+                };
+                (splice, node.range.clone())
             }
             Self::Push { place, values } => {
-                let documents = parse(text)?;
-                let list = find(&documents, place, false).filter(|node| node.is_list)?;
-                let Some(last) = list.children.last() else { return Some((list.range.clone(), flow(&values.clone().into()))) };
-                let dash = &text[line_start(text, last.mark.line)?..last.range.start];
-                let separator = if list.is_flow { ", ".into() } else { format!("\n{dash}") };
-                let added = values.iter().map(|value| separator.clone() + &flow(value)).collect();
-                Some(if list.is_flow { (last.range.end..last.range.end, added) } else { below(text, last, added) })
-            }
-            Self::Prepend { place, values } => {
-                let documents = parse(text)?;
-                let list = find(&documents, place, false).filter(|node| node.is_list)?;
-                let at = list.children.first()?.range.start;
-                let separator =
-                    if list.is_flow { ", ".into() } else { format!("\n{}", &text[line_start(text, list.children[0].mark.line)?..at]) };
-                Some((at..at, values.iter().map(|value| flow(value) + &separator).collect()))
+                let node = syntax.find(text, place, false)?;
+                (if node.is_list { with_entries(text, node, values, style)? } else { with_words(text, node, values)? }, node.range.clone())
             }
             Self::Replace { place, after, from, to } => {
                 let start = line_start(text, place.line)?;
-                let near = &text[start..start + text[start..].split_inclusive('\n').take(REACH).map(str::len).sum::<usize>()];
+                let is_near = |(index, line): &(usize, &str)| *index < REACH || indentation(line) > indentation(&text[start..]);
+                let length: usize = text[start..].split_inclusive('\n').enumerate().take_while(is_near).map(|(_, line)| line.len()).sum();
+                let near = &text[start..start + length];
                 let behind = near.find(after)? + after.len();
                 let at = start + behind + near[behind..].find(from)?;
-                Some((at..at + from.len(), to.clone()))
+                ((at..at + from.len(), to.clone()), at..at + from.len())
             }
             Self::Insert { place, lines } => {
                 let start = line_start(text, place.line)?;
-                let indent = &text[start..text.len() - text[start..].trim_start_matches([' ', '\t']).len()];
-                Some((start..start, lines.iter().map(|line| format!("{indent}{line}\n")).collect()))
+                let indent = &text[start..start + indentation(&text[start..])];
+                ((start..start, lines.iter().map(|line| format!("{indent}{line}\n")).collect()), start + indent.len()..start + indent.len())
+            }
+            Self::Remove { place } => {
+                let start = line_start(text, place.line)?;
+                let line = text[start..].split_inclusive('\n').next()?;
+                ((start..start + line.len(), String::new()), start + indentation(line)..start + indentation(line))
             }
             Self::Document { object, .. } => {
-                Some((text.len()..text.len(), format!("{}---{}\n", if text.ends_with('\n') { "" } else { "\n" }, block(object, 0))))
+                let start = if text.ends_with('\n') { "" } else { "\n" };
+                return Some((text.len()..text.len(), format!("{start}---{}\n", style.fields(object, 0))));
             }
-            Self::FirstOf(edits) => edits.iter().find_map(|edit| edit.splice(text)),
-        }
+            Self::FirstOf(edits) => return edits.iter().find_map(|edit| edit.splice(text, syntax)),
+        };
+        Some(splice).filter(|_| !syntax.is_shared(&changed))
     }
 
     /// The text with all these edits; `None` if one of them does not fit, or two overlap.
     pub(crate) fn apply<'e>(text: &str, edits: impl IntoIterator<Item = &'e Self>) -> Option<String> {
         let (mark, text) = text.split_at(text.len() - text.trim_start_matches('\u{feff}').len());
-        let mut splices = edits.into_iter().map(|edit| edit.splice(text)).collect::<Option<Vec<_>>>()?;
+        let syntax = Syntax::of(text);
+        let mut splices = edits.into_iter().map(|edit| edit.splice(text, &syntax)).collect::<Option<Vec<_>>>()?;
         splices.sort_by_key(|(range, _)| (range.start, range.end));
         splices.dedup();
         let (mut edited, mut done) = (mark.to_owned(), 0);
@@ -133,86 +129,65 @@ impl Edit {
     }
 }
 
-fn line_start(text: &str, line: u64) -> Option<usize> {
-    let above = usize::try_from(line.checked_sub(1)?).ok()?;
-    Some(text.split_inclusive('\n').take(above).map(str::len).sum()).filter(|start| *start < text.len())
+fn replaced(text: &str, node: &Node, value: &Value, style: Style) -> Splice {
+    let is_block = !node.is_flow && !node.children.is_empty() || node.is_flow && style::has_script(value);
+    let end = text[..node.range.end].trim_end().len();
+    match node.key {
+        Some((colon, indent)) if is_block || node.range.is_empty() => (colon..end.max(colon), style.after_key(value, indent)),
+        None if is_block && !node.is_flow => (node.range.start..end, style.entry(value, node.indent())),
+        _ => (node.range.clone(), flow(value)),
+    }
+}
+
+fn with_key(text: &str, map: &Node, key: &str, value: &Value, style: Style) -> Option<Splice> {
+    let has_key = map.children.iter().step_by(2).any(|known| text[known.range.clone()].trim_matches(['"', '\'']) == key);
+    if map.is_list || has_key {
+        return None;
+    }
+    let has_flow = map.children.iter().any(|child| child.is_flow && !child.is_list && !child.children.is_empty());
+    let (in_line, field) = (format!("{key}: {}", flow(value)), serde_json::json!({ key: value }));
+    // People write short fields beside the plain values of a map, and lists of objects at its end.
+    let is_short = !map.is_flow && map.indent() > 0 && !value[0].is_object();
+    let plain = map.children.iter().skip(1).step_by(2).rfind(|child| is_short && child.children.is_empty() && !child.is_flow);
+    match (plain.or(map.children.last()), map.key) {
+        (None, Some(_)) if map.range.is_empty() => Some(replaced(text, map, &field, style)),
+        (None, _) => map.is_flow.then(|| (map.range.clone(), flow(&field))),
+        (Some(last), _) if map.is_flow => Some((last.range.end..last.range.end, format!(", {in_line}"))),
+        (Some(last), _) if has_flow && !style::has_script(&field) => Some(below(text, last, format!("\n{:1$}{in_line}", "", map.indent()))),
+        (Some(last), _) => Some(below(text, last, style.fields(&field, map.indent()))),
+    }
+}
+
+fn with_entries(text: &str, list: &Node, values: &[Value], style: Style) -> Option<Splice> {
+    let Some(last) = list.children.last() else { return Some((list.range.clone(), flow(&values.to_vec().into()))) };
+    if list.is_flow {
+        return Some((last.range.end..last.range.end, values.iter().map(|value| format!(", {}", flow(value))).collect()));
+    }
+    let indent = list.dash(text)?;
+    let entry = |value: &Value| if last.is_flow { flow(value) } else { style.entry(value, indent + 2) };
+    Some(below(text, last, values.iter().map(|value| format!("\n{:indent$}- {}", "", entry(value))).collect()))
+}
+
+/// Appends words to a command line: on a line of their own if it has several.
+fn with_words(text: &str, node: &Node, words: &[Value]) -> Option<Splice> {
+    let written = text[node.range.clone()].trim_end();
+    if !node.children.is_empty() || node.is_flow || written.is_empty() || written.starts_with('*') {
+        return None;
+    }
+    let words = words.iter().map(|word| word.as_str().filter(|word| !word.is_empty())).collect::<Option<Vec<_>>>()?.join(" ");
+    let end = node.range.start + written.len();
+    let last_line = text[..end].rfind('\n').map_or(0, |at| at + 1);
+    let is_on_own_line = node.key.is_some_and(|(colon, _)| colon <= last_line);
+    let separator = if is_on_own_line { format!("\n{:1$}", "", indentation(&text[last_line..])) } else { " ".into() };
+    let at = end - usize::from(node.is_quoted);
+    Some((at..at, separator + &words))
 }
 
 /// An insertion at the end of the line on which the node ends, behind its comment.
-fn below(text: &str, node: &Node, added: String) -> (Range<usize>, String) {
+fn below(text: &str, node: &Node, added: String) -> Splice {
     let end = text[..node.range.end].trim_end().len();
     let end = end + text[end..].find(['\r', '\n']).unwrap_or(text.len() - end);
     (end..end, added)
-}
-
-fn parse(text: &str) -> Option<Vec<Node>> {
-    let mut options = granit_parser::Options::default();
-    options.set_emit_comments(false);
-    let mut open = vec![Vec::new()];
-    let mut parents: Vec<Node> = Vec::new();
-    for next in Parser::new_from_str_with_options(text, options) {
-        let (event, span): (Event<'_>, Span) = next.ok()?;
-        let range = span.start.byte_offset()?..span.end.byte_offset()?;
-        let mut node = Node { range, mark: Mark::of(&span.start), is_flow: false, is_list: false, children: Vec::new() };
-        match event {
-            Event::SequenceStart(style, ..) | Event::MappingStart(style, ..) => {
-                parents.push(Node { is_flow: style == StructureStyle::Flow, is_list: matches!(event, Event::SequenceStart(..)), ..node });
-                open.push(Vec::new());
-                continue;
-            }
-            Event::SequenceEnd | Event::MappingEnd => {
-                let (parent, children): (Node, Vec<Node>) = (parents.pop()?, open.pop()?);
-                let end = if parent.is_flow { node.range.start + 1 } else { children.last()?.range.end };
-                node = Node { range: parent.range.start..end, children, ..parent };
-            }
-            Event::Scalar(..) | Event::Alias(_) => {}
-            _ => continue,
-        }
-        open.last_mut()?.push(node);
-    }
-    open.pop()
-}
-
-/// The list entry or document at a place, or the value of the key there.
-fn find<'n>(entries: &'n [Node], place: &Place, is_entry: bool) -> Option<&'n Node> {
-    entries.iter().find_map(|entry| if is_entry && entry.is_at(place) { Some(entry) } else { entry.find_below(place, is_entry) })
-}
-
-impl Node {
-    fn is_at(&self, place: &Place) -> bool {
-        (self.mark.line, self.mark.column) == (place.line, place.column)
-    }
-
-    fn find_below(&self, place: &Place, is_entry: bool) -> Option<&Self> {
-        if self.is_list {
-            return find(&self.children, place, is_entry);
-        }
-        let mut pairs = self.children.chunks_exact(2);
-        pairs.find_map(|pair| if !is_entry && pair[0].is_at(place) { Some(&pair[1]) } else { pair[1].find_below(place, is_entry) })
-    }
-}
-
-fn flow(value: &Value) -> String {
-    let joined = |parts: Vec<String>| parts.join(", ");
-    match value {
-        Value::String(text) => {
-            let is_plain = text.len() > 1 && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
-            if is_plain && scalar::resolve(text).as_ref() == Some(value) { text.clone() } else { value.to_string() }
-        }
-        Value::Array(items) => format!("[{}]", joined(items.iter().map(flow).collect())),
-        Value::Object(fields) => format!("{{{}}}", joined(fields.iter().map(|(key, value)| format!("{key}: {}", flow(value))).collect())),
-        _ => value.to_string(),
-    }
-}
-
-/// The fields of a map, each on a new line.
-fn block(map: &Value, indent: u64) -> String {
-    let spaces = " ".repeat(usize::try_from(indent).unwrap_or(0));
-    let field = |(key, value): (&String, &Value)| match value.as_object() {
-        Some(fields) if !fields.is_empty() => format!("\n{spaces}{key}:{}", block(value, indent + 2)),
-        _ => format!("\n{spaces}{key}: {}", flow(value)),
-    };
-    map.as_object().into_iter().flatten().map(field).collect()
 }
 
 #[cfg(test)]
@@ -220,6 +195,7 @@ mod tests {
     use super::*;
     use crate::manifest::ManifestSet;
     use proptest::prelude::*;
+    use serde_json::json;
 
     const POD: &str = "# größer
 apiVersion: v1
@@ -245,13 +221,58 @@ spec:
     }
 
     fn values() -> impl Strategy<Value = Value> {
-        let scalar = prop_oneof!["yes|no|~|6379|1e3|-|256Mi|[ -~]{0,12}".prop_map(Value::from), any::<i32>().prop_map(Value::from)];
+        let scalar = prop_oneof![
+            "yes|no|~|6379|1e3|-|256Mi|a:/b|[ -~]{0,12}|([ -~]{0,8}\n){1,3}".prop_map(Value::from),
+            any::<i32>().prop_map(Value::from)
+        ];
         scalar.prop_recursive(2, 8, 3, |inner| {
             prop_oneof![
                 prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
                 inner.prop_map(|value| serde_json::json!({ "key": value }))
             ]
         })
+    }
+
+    fn at(line: u64, column: u64) -> Place {
+        Place { line, column, ..Place::of_file("a.yaml") }
+    }
+
+    fn set(line: u64, column: u64, keys: &[&str], value: Value) -> Edit {
+        Edit::Set { place: at(line, column), is_entry: false, keys: keys.iter().map(ToString::to_string).collect(), value }
+    }
+
+    fn push(values: &[Value]) -> Edit {
+        Edit::Push { place: at(1, 1), values: values.to_vec() }
+    }
+
+    #[rstest::rstest]
+    #[case::a_block_entry("a:\n  - b: 1\n", push(&[json!({"b": 2, "c": ["dd"]})]), "a:\n  - b: 1\n  - b: 2\n    c:\n      - dd\n")]
+    #[case::a_flow_entry("a:\n- {b: 1}\n", push(&[json!({"b": 2})]), "a:\n- {b: 1}\n- {b: 2}\n")]
+    #[case::four_spaces("a:\n    b: 1\n", set(1, 1, &["c", "d"], json!(2)), "a:\n    b: 1\n    c:\n        d: 2\n")]
+    #[case::a_script("a: [sh]\nb: 1\n", set(1, 1, &[], json!(["sh", "one\ntwo\n"])), "a:\n  - sh\n  - |\n    one\n    two\nb: 1\n")]
+    #[case::a_block_map("a:\n  b: 1\n  c: 2\nd: 3\n", set(1, 1, &[], json!({"e": 4})), "a:\n  e: 4\nd: 3\n")]
+    #[case::an_empty_key("a:\nb: 1\n", set(1, 1, &["c"], json!(2)), "a:\n  c: 2\nb: 1\n")]
+    #[case::a_plain_command("a: --x 1 # c\n", push(&["--y".into(), "2".into()]), "a: --x 1 --y 2 # c\n")]
+    #[case::a_quoted_command("a: '--x 1'\n", push(&["--y".into()]), "a: '--x 1 --y'\n")]
+    #[case::a_folded_command("a: >\n  --x 'z'\n\nb: 1\n", push(&["--y".into(), "2".into()]), "a: >\n  --x 'z'\n  --y 2\n\nb: 1\n")]
+    #[case::a_template(
+        "a:\n  {{- if .Values.b }}\n  - {{ .Values.b }}x\n  {{- end }}\n  - cc\n",
+        push(&["dd".into()]),
+        "a:\n  {{- if .Values.b }}\n  - {{ .Values.b }}x\n  {{- end }}\n  - cc\n  - dd\n"
+    )]
+    #[case::an_anchor_without_alias("a: &x\n  b: 1\n", set(2, 3, &[], json!(2)), "a: &x\n  b: 2\n")]
+    #[case::beside_a_merge("a: &x {b: 1}\nc:\n  <<: *x\n", set(2, 1, &["b"], json!(2)), "a: &x {b: 1}\nc:\n  <<: *x\n  b: 2\n")]
+    fn an_edit_has_the_style_around_it(#[case] text: &str, #[case] edit: Edit, #[case] expected: &str) {
+        assert_eq!(Edit::apply(text, [&edit]).as_deref(), Some(expected));
+    }
+
+    #[rstest::rstest]
+    #[case::a_value(set(2, 3, &[], json!(2)))]
+    #[case::a_key(set(1, 1, &["d"], json!(2)))]
+    #[case::a_text(Edit::replace(&at(2, 0), "b", "1", "2"))]
+    #[case::a_key_that_exists(set(3, 1, &["e"], json!(2)))]
+    fn what_an_alias_shares_is_not_edited_and_no_key_is_doubled(#[case] edit: Edit) {
+        assert_eq!(Edit::apply("a: &x\n  b: 1\nc:\n  e: *x\n", [&edit]), None);
     }
 
     proptest! {

@@ -193,6 +193,16 @@ pub(crate) fn neighbourhood(manifests: &Path) -> Vec<PathBuf> {
     [own, home].into_iter().chain(above).map(|folder| folder.components().collect()).collect()
 }
 
+/// The edit that lets a generator replace the object of its name, if that is why kustomize refuses this file.
+pub(crate) fn replacing_generator(file: &Path, refusal: &str) -> Option<super::Edit> {
+    let text = super::files::read_text(file).ok().filter(|_| refusal.contains("behavior must be merge or replace"))?;
+    let kustomization = super::yaml::documents(&text, &std::sync::Arc::new(file.to_owned())).into_iter().next()?;
+    let is_named = |entry: &Value| entry["name"].as_str().is_some_and(|name| refusal.contains(&format!("Name:\"{name}\"")));
+    let mut generators = ["/secretGenerator", "/configMapGenerator"].into_iter().flat_map(|field| kustomization.items_at(field));
+    let (at, _) = generators.find(|(_, entry)| is_named(entry) && entry["behavior"].is_null())?;
+    Some(super::Edit::set(&kustomization, &format!("{at}/behavior"), "replace"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -76,13 +76,13 @@ pub use error::ManifestError;
 pub(crate) use files::{glob, kustomization_in, normal, relative};
 pub(crate) use image::Family;
 pub(crate) use index::Index;
-pub(crate) use kustomization::neighbourhood;
-pub(crate) use release::{ChartOptions, Releases, addressed, is_chart_reference};
+pub(crate) use kustomization::{neighbourhood, replacing_generator};
+pub(crate) use release::{ChartOptions, InForce, Releases, addressed, is_chart_reference};
 pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use sources::sources;
-pub(crate) use stand_in::values::words;
+pub(crate) use stand_in::{provisioners::gives_disks, values::words};
 use std::{
     collections::BTreeMap,
     fmt,

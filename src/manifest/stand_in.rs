@@ -7,7 +7,7 @@ mod makers;
 mod named;
 pub(super) mod nearly;
 mod nodes;
-mod provisioners;
+pub(super) mod provisioners;
 mod references;
 mod storage;
 pub(super) mod values;

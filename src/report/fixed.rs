@@ -1,7 +1,7 @@
 //! The reports of `fix`.
 
 use super::{Format, Paint, Style, diagnostic, inert, json, style::plural, survival};
-use crate::verdict::{Ending, Reported, Verdict};
+use crate::verdict::{Ending, Exit, Reported, Verdict, finding::Basis};
 use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
 
@@ -11,6 +11,8 @@ pub(crate) struct Fixed {
     pub(crate) fixes: Vec<Tried>,
     /// The findings that still fail the run.
     pub(crate) unfixed: Vec<Reported>,
+    /// Why each of them has no fix.
+    pub(crate) dropped: Vec<NotFixed>,
     /// All applied fixes as a unified diff, without secrets.
     pub(crate) diff: String,
     pub(crate) results: [(Verdict, Ending); 2],
@@ -23,23 +25,38 @@ pub(crate) struct Tried {
     pub(crate) finding: Reported,
     /// Why its rollout endangers existing data, and how to migrate. Empty if it is safe.
     pub(crate) migration: Vec<String>,
+    /// What to do once before its rollout.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) preparations: Vec<String>,
     /// It is part of the diff.
     pub(crate) applied: bool,
+}
+
+/// A finding for which no change was kept.
+#[derive(Debug, Serialize)]
+pub(crate) struct NotFixed {
+    pub(crate) id: String,
+    pub(crate) subject: String,
+    pub(crate) reason: String,
+    /// The change that was dropped; empty if there was none.
+    pub(crate) diff: String,
 }
 
 pub(crate) const FIXED_FORMATS: &[Format<Fixed>] = &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
 fn text(fixed: &Fixed, style: &Style) -> String {
     let mut out = String::new();
-    for Tried { finding: reported, migration, applied } in &fixed.fixes {
+    for Tried { finding: reported, migration, preparations, applied } in &fixed.fixes {
         let finding = &reported.finding;
+        let done = if finding.basis == Basis::Observed { "fixed" } else { "changed for a prediction that no run has shown" };
         let (paint, word) = match (applied, migration.is_empty()) {
-            (true, true) => (Paint::Good, "fixed"),
-            (true, false) => (Paint::Odd, "fixed, UNSAFE for existing data"),
-            (false, _) => (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it"),
+            (true, true) => (Paint::Good, done.to_owned()),
+            (true, false) => (Paint::Odd, format!("{done}, UNSAFE for existing data")),
+            (false, _) => (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it".into()),
         };
         let _ = writeln!(out, "{}: {} {}\n    {}", style.paint(paint, word), finding.id, inert(&reported.subject()), inert(&finding.text));
         out.extend(migration.iter().map(|step| format!("    migration  {}\n", inert(step))));
+        out.extend(preparations.iter().map(|step| format!("    first      {}\n", inert(step))));
     }
     out.extend(fixed.diff.lines().map(|line| format!("\n{}", inert(line))).chain((!fixed.diff.is_empty()).then(|| "\n".into())));
     let [before, after] = fixed.results.each_ref().map(|(verdict, _)| (verdict.survivals(), verdict.findings()));
@@ -58,8 +75,16 @@ fn text(fixed: &Fixed, style: &Style) -> String {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
         out.push_str(&diagnostic::all(&fixed.unfixed, style));
     }
+    for NotFixed { id, subject, reason, diff } in &fixed.dropped {
+        let of_compose = fixed.unfixed.iter().any(|reported| reported.finding.subject == *subject && reported.of_compose);
+        let next = if diff.is_empty() { "Make the change above by hand." } else { "This change was dropped:" };
+        let _ = writeln!(out, "\n{}. {next}", inert(&survival::worded(of_compose, &format!("No fix for {id} of {subject}: {reason}"))));
+        out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
+    }
     let files = match (&fixed.written[..], fixed.diff.is_empty()) {
-        (_, true) => "No file needs or has a change that is known to help.".into(),
+        _ if fixed.results[1].1.exit == Exit::Interrupted => "No file was changed.".into(),
+        (_, true) if fixed.unfixed.is_empty() => "No finding calls for a change.".into(),
+        (_, true) => "No file was changed.".into(),
         ([], false) => "No file was changed; add --write.".into(),
         (written, false) => format!("Wrote {}.", plural(written.len(), "file")),
     };
@@ -74,7 +99,7 @@ fn as_json(fixed: &Fixed, _: &Style) -> String {
     });
     let report = serde_json::json!({
         "schema": json::SCHEMA, "tool": json::tool(env!("CARGO_PKG_VERSION")), "exit": after["exit"], "fixes": fixed.fixes,
-        "unfixed": fixed.unfixed, "diff": fixed.diff, "written": fixed.written, "before": before, "after": after,
+        "unfixed": fixed.unfixed, "not_fixed": fixed.dropped, "diff": fixed.diff, "written": fixed.written, "before": before, "after": after,
     });
     format!("{report:#}\n")
 }

@@ -33,7 +33,7 @@ pub use change::Compared;
 pub use compat::Selected;
 pub use demo::Narrator;
 pub use event::{Event, Purpose};
-pub(crate) use fixed::{FIXED_FORMATS, Fixed, Tried};
+pub(crate) use fixed::{FIXED_FORMATS, Fixed, NotFixed, Tried};
 pub use kept::{Stay, Staying, Way, staying_text};
 pub(crate) use listed::{LIST_FORMATS, Listed, Listing, same_redis};
 pub use mutants::{mutation_json, mutation_text};

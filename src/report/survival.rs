@@ -127,7 +127,8 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
         (None, 0) => format!("rollback: all {} writes are kept", survival.acknowledged),
         (None, lost) => format!("rollback: {lost} of {} writes are LOST", survival.acknowledged),
     });
-    let failovers = survival.details.failovers.iter().map(failover);
+    let left_out = survival.details.faults_left_out.iter().map(|faults| format!("not tried: {faults}"));
+    let failovers = survival.details.failovers.iter().map(failover).chain(left_out);
     let capacity = survival.details.capacity.iter().flat_map(|capacity| super::capacity::lines(survival.event, capacity));
     restarted.chain(in_flight).chain(capacity).chain(failovers).chain(rollback).chain(others).chain(stalled).collect()
 }

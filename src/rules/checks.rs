@@ -73,6 +73,11 @@ impl<'a> Facts<'a> {
         value.filter(|_| config.unknown(name).is_none())
     }
 
+    /// Whether the manifests show all of its start, so that a setting which Redis refuses is certain to stop it.
+    pub(super) fn starts_as_written(&self) -> bool {
+        self.redis.hidden_start.is_none() && self.redis.server.id.image.is_official() && !self.redis.server.config.has_unknown_lines()
+    }
+
     /// Whether it has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
         self.known("requirepass", "") != Some("") || ["user", "aclfile"].iter().any(|name| self.redis.server.config.setting(name).is_some())
@@ -92,6 +97,12 @@ impl<'a> Facts<'a> {
 
     pub(super) fn pods(&self) -> u64 {
         self.redis.server.replicas.unwrap_or(1)
+    }
+
+    /// The Redis pods of its namespace, less one master.
+    pub(super) fn replicas(&self) -> Option<u64> {
+        let near = self.roles.redis.iter().filter(|redis| redis.server.id.workload.namespace == self.redis.server.id.workload.namespace);
+        Some(near.map(|redis| redis.server.replicas).sum::<Option<u64>>()?.saturating_sub(1))
     }
 
     /// Whether its workload has several pods in Kubernetes that hold copies of each other.

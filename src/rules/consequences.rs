@@ -58,8 +58,11 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>) -> bool {
     if order(effect).0 != order(root).0 {
         return false;
     }
-    let no_single_master =
-        root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]) || redis_down && effect.view().masters().next().is_none();
+    // A pod that is not ready has no name, so nobody finds it.
+    let hides_pod = cause.kind == Kind::Crash && root.member().is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
+    let no_single_master = hides_pod
+        || root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit])
+        || redis_down && effect.view().masters().next().is_none();
     let holds_up_redis = sentinel_down && waits_for_a_pod(root) && cause.workload == problem.workload;
     let lacks_replica = redis_down || holds_up_redis || cause.kind == Kind::ReplicaNotSynced;
     match problem.kind {

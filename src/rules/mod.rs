@@ -62,7 +62,7 @@ type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
 impl Rule {
     /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
     const UNKNOWN: Self = Self {
-        id: "cause-unknown",
+        id: crate::verdict::CAUSE_UNKNOWN,
         explanation: "Something went wrong and no rule found its evidence. The finding lists what was seen.",
         fix: "",
         predict: |_| Vec::new(),
@@ -148,6 +148,11 @@ fn rollback(context: &Context<'_>) -> Option<&'static str> {
 /// Whether no rule found the cause.
 pub(crate) fn is_unexplained(finding: &Finding) -> bool {
     finding.id == Rule::UNKNOWN.id
+}
+
+/// Makes a finding one about manifests that the API server refuses, as `check` reports it.
+pub(crate) fn blame_refusal(finding: &mut Finding) {
+    start::RULE.id.clone_into(&mut finding.id);
 }
 
 /// Whether the manifests alone can show this rule's cause.

@@ -3,9 +3,16 @@
 use crate::{
     manifest::{Index, ManifestSet, Roles, applications::Usage},
     rules::{Facts, diagnose},
-    survival::{Capacity, Severity, check::check, observation::Observation, topology::Expected, view::State},
+    survival::{
+        Capacity, Severity,
+        check::check,
+        observation::Observation,
+        topology::Expected,
+        view::{ProblemKind, State},
+    },
+    verdict::finding::Finding,
 };
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 const FOLDER: &str = "fixtures/survival";
 
@@ -37,6 +44,32 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
             assert!(source.lines().zip(1..).any(|(text, number)| number == place.line && text.contains(line)), "{case}: {place}");
         }
     }
+}
+
+/// Every error of `check` is one of `verify`. Every cause in the files that keeps Redis from starting is an error of `check`.
+#[tokio::test]
+async fn check_and_verify_agree_on_what_the_files_decide() {
+    let (cases, mut decided) = (fs::read_to_string(format!("{FOLDER}/CASES.tsv")).expect("the cases"), 0);
+    for case in cases.lines().skip(1) {
+        let [name, event, ..] = case.split('\t').collect::<Vec<_>>()[..] else { panic!("{case}") };
+        let (set, observation) = (ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"), recorded(name, event));
+        let (index, roles) = (Index::of(&set), Roles::of(&set));
+        let errors = |findings: Vec<Finding>| -> BTreeSet<String> {
+            findings.into_iter().filter(|finding| finding.severity == Severity::Error).map(|finding| finding.id).collect()
+        };
+        let facts = Facts { set: &index, roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+        let observed = errors(diagnose(&facts, &observation, &check(&observation).symptoms).findings);
+        let all = super::check(&index, &roles, |_| Usage::default());
+        decided += all.iter().filter(|finding| observed.contains(&finding.id)).count();
+        let predicted = errors(all);
+        assert!(predicted.is_subset(&observed), "{case}: check has {predicted:?}, verify {observed:?}");
+        // Only a run knows a host that a script computes.
+        let is_computed = roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors).any(|monitor| monitor.host.contains('$'));
+        if !is_computed && observation.before.problems.iter().any(|problem| problem.kind <= ProblemKind::Protected) {
+            assert!(observed.iter().filter(|id| super::needs_no_run(id)).all(|id| predicted.contains(id)), "{case}: {observed:?}");
+        }
+    }
+    assert!(decided >= 5, "only {decided} errors of verify are predicted under their id");
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! Turns a finding into edits, and has the edits that several rules share.
 
+mod values;
+
 use crate::{
     manifest::{
-        Edit, Index, ManifestSet, Place, Roles,
+        Edit, Family, Index, ManifestSet, Place, Releases, Roles,
         applications::Applications,
         roles::{Monitor, Runs, Server, server_commands, with_arguments},
     },
@@ -12,53 +14,15 @@ use crate::{
 use serde_json::{Value, json};
 
 /// The edits that may remove a finding; `None` if its rule knows none for these manifests.
-pub(crate) fn repair(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
-    let edits = of_rule(set, finding);
-    match finding.values_key.as_ref().zip(finding.place.as_ref()) {
-        Some((key, place)) => in_values(&finding.id, key, place, &edits.unwrap_or_default()).map(|edit| vec![edit]),
-        None => edits,
+pub(crate) fn repair(set: &ManifestSet, releases: &Releases, finding: &Finding) -> Option<Vec<Edit>> {
+    let (edits, values) = (of_rule(set, finding), releases.values_for(&finding.subject));
+    match (&finding.values_key, values) {
+        (Some(key), values) => values.and_then(|values| {
+            values::change(&values, &finding.id, key, &edits.unwrap_or_default()).or_else(|| values::turn_on_volume(&values, &finding.id))
+        }),
+        (None, Some(values)) => values::turn_on_volume(&values, &finding.id).or(edits),
+        (None, None) => edits,
     }
-}
-
-/// Words in the keys of values that protect a Redis. No repair changes them.
-const PROTECTING: [&str; 7] = ["auth", "password", "secret", "acl", "tls", "ssl", "networkpolic"];
-/// The rules that ask for persistence, which charts put behind a switch.
-const ASK_FOR_PERSISTENCE: [&str; 4] = ["data-on-no-volume", "data-on-temporary-volume", "persistence-off", "snapshot-only"];
-
-/// The position of a switch that a rule asks for; `None` if the rule is not about this switch.
-fn wanted_position(rule: &str, key: &str) -> Option<bool> {
-    let has = |words: &[&str]| words.iter().any(|word| key.contains(word));
-    match () {
-        () if !ASK_FOR_PERSISTENCE.contains(&rule) => None,
-        () if has(&["ephemeral", "emptydir", "disable"]) => Some(false),
-        () => has(&["persist", "durab", "storage", "volume", "pvc", "aof", "append"]).then_some(true),
-    }
-}
-
-/// The chart's templates are not the user's, so the value that decides changes: a switch to the position that the rule asks for, and another
-/// value to what the rule would write.
-fn in_values(rule: &str, key: &str, place: &Place, edits: &[Edit]) -> Option<Edit> {
-    // The first word may be the name of a subchart, such as `authentik`.
-    let key = key.to_lowercase();
-    if key.split('.').rev().take(2).any(|part| PROTECTING.iter().any(|word| part.contains(word))) {
-        return None;
-    }
-    let text = std::fs::read_to_string(&*place.file).ok()?;
-    let (_, rest) = text.lines().nth(usize::try_from(place.line).ok()?.checked_sub(1)?)?.split_once(": ")?;
-    let old = rest.split(" #").next()?.trim().trim_matches(['"', '\'']);
-    if let Some(position) =
-        [false, true].into_iter().find(|position| rest.contains(&format!(": {position}")) || old == position.to_string())
-    {
-        let wanted = wanted_position(rule, &key).filter(|wanted| *wanted != position)?;
-        return Some(Edit::replace(place, ":", &position.to_string(), wanted.to_string()));
-    }
-    let new = match edits {
-        [Edit::Replace { from, to, .. }, ..] if old.contains(from) => old.replacen(from, to, 1),
-        [Edit::Set { keys, value: Value::String(text), .. }] if keys.is_empty() => text.clone(),
-        [Edit::Set { keys, value: Value::Number(number), .. }] if keys.is_empty() => number.to_string(),
-        _ => return None,
-    };
-    (!old.is_empty()).then(|| Edit::replace(place, ":", old, new))
 }
 
 fn of_rule(set: &ManifestSet, finding: &Finding) -> Option<Vec<Edit>> {
@@ -91,11 +55,7 @@ impl Facts<'_> {
 
     /// Appends to a list of its workload, which may be missing.
     pub(super) fn push(&self, pointer: &str, value: Value) -> Option<Edit> {
-        let object = self.object()?;
-        Some(match object.at(pointer) {
-            Some(Value::Array(_)) => Edit::Push { place: object.place_of(pointer), values: vec![value] },
-            _ => Edit::set(object, pointer, vec![value]),
-        })
+        Some(Edit::push(self.object()?, pointer, value))
     }
 
     /// Replaces the rolling update of a Deployment by `Recreate`.
@@ -103,6 +63,21 @@ impl Facts<'_> {
         let object = self.object()?;
         let rolls = object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate");
         rolls.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
+    }
+
+    /// The group to which a new disk must belong, unless the pod names one or Redis takes the disk over by itself.
+    pub(super) fn needed_group(&self) -> Option<u64> {
+        let (image, context) = (&self.redis.server.id.image, |field: &str| self.value(&format!("securityContext/{field}")));
+        let is_since_8 = image.family() == Some(Family::Redis) && image.major().is_none_or(|major| major >= 8);
+        match context("runAsUser").and_then(Value::as_u64).filter(|user| *user > 0) {
+            _ if context("fsGroup").is_some() => None,
+            Some(user) => context("runAsGroup").and_then(Value::as_u64).or(Some(user)),
+            None => (is_since_8 && self.value("command").is_none()).then(|| if image.full().contains("alpine") { 1000 } else { 999 }),
+        }
+    }
+
+    pub(super) fn fs_group(&self) -> Option<Edit> {
+        self.set_in_pod("securityContext/fsGroup", self.needed_group()?)
     }
 
     /// A claim for the data.
@@ -115,7 +90,7 @@ impl Facts<'_> {
         let object = self.object()?;
         let volume = |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
         // A rolling update would start a second Redis on the claim.
-        let mut edits = Vec::from_iter(self.recreate());
+        let mut edits: Vec<Edit> = self.recreate().into_iter().chain(self.fs_group()).collect();
         if let Some(idle) = self.set.idle_claim(object.namespace()) {
             return Some((volume(idle.name()), edits));
         }
@@ -151,20 +126,36 @@ impl Facts<'_> {
 
     /// The lines of a script that start this server: often one for the first pod and one for the others.
     pub(super) fn script_lines(&self, server: &Server) -> Vec<(String, Place)> {
-        self.start_lines(server).into_iter().filter(|(_, place)| place.column == 0).collect()
+        let named: Vec<_> = self.start_lines(server).into_iter().filter(|(_, place)| place.column == 0).collect();
+        if !named.is_empty() {
+            return named;
+        }
+        let own = self.container(server).into_iter().flat_map(|container| container.items("command")).filter_map(|(_, word)| word.as_str());
+        let own: Vec<&str> = own.flat_map(str::lines).filter(|line| runs_arguments(line)).collect();
+        self.lines(server).into_iter().filter(|(line, place)| place.column == 0 && own.contains(&line.as_str())).take(1).collect()
     }
 
-    /// Puts a shell script before the server's command, which the script gets as `"$@"`.
-    pub(super) fn wrap(&self, server: &Server, script: &str) -> Option<Edit> {
-        let container = self.container(server)?;
-        let field = ["command", "args"].into_iter().find(|field| container.json[field].is_array())?;
-        let mut words = vec!["sh", "-c", script, "sh"];
-        // The image's entry point would have added the program.
-        words.extend(
-            container.json[field][0].as_str().filter(|first| first.starts_with('-') || first.ends_with(".conf")).map(|_| "redis-server"),
-        );
-        let place = container.workload.object.place_of(&format!("{}/{field}", container.pointer));
-        Some(Edit::Prepend { place, values: words.into_iter().map(Into::into).collect() })
+    /// Runs a script before the server and gives it further arguments. `command` is what the container's own command becomes.
+    pub(super) fn wrap(&self, server: &Server, lines: &[String], arguments: &str, command: impl Fn(&Value) -> Value) -> Option<Edit> {
+        let container = self.container(server).filter(|_| !self.is_compose(server))?;
+        let mut own: Vec<Value> = container.items("command").map(|(_, word)| command(word)).collect();
+        let is_plain =
+            |word: &&str| !word.is_empty() && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
+        let plain: Option<Vec<&str>> = own.iter().map(|word| word.as_str().filter(is_plain)).collect();
+        let has_args = container.items("args").next().is_some();
+        let program = match plain {
+            // The entry point gives up root, and loads the modules of Redis 8.
+            _ if own.is_empty() && !container.image().is_official() => return None,
+            _ if own.is_empty() => Some(if has_args { "docker-entrypoint.sh" } else { "docker-entrypoint.sh redis-server" }.to_owned()),
+            Some(words) if !words.contains(&"-c") => Some(words.join(" ")),
+            _ => None,
+        };
+        own.retain(|_| program.is_none());
+        let passes_words = has_args || !own.is_empty();
+        let start = ["exec"].into_iter().chain(program.as_deref()).chain(passes_words.then_some("\"$@\"")).chain([arguments]);
+        let script: String = lines.iter().chain([&Vec::from_iter(start).join(" ")]).flat_map(|line| [line.trim_end(), "\n"]).collect();
+        let words: Vec<Value> = ["sh", "-c", &script].into_iter().chain(passes_words.then_some("sh")).map(Value::from).chain(own).collect();
+        Some(Edit::set(container.workload.object, &format!("{}/command", container.pointer), words))
     }
 
     /// The DNS name of a pod of the server's StatefulSet.
@@ -199,18 +190,20 @@ impl Facts<'_> {
         if !self.script_lines(server).is_empty() || words.filter_map(|(_, word)| word.as_str()).any(is_script) {
             self.add_arguments(server, &[arguments])
         } else {
-            Some(vec![self.wrap(server, &format!("exec \"$@\" {arguments}"))?])
+            Some(vec![self.wrap(server, &[], arguments, Value::clone)?])
         }
     }
 
     /// Sets `sentinel NAME yes` where it is written, or above the line of this monitor, or else on the command line.
-    pub(super) fn enable_in_sentinel(&self, sentinel: &Server, monitor: &Monitor, name: &str) -> Option<Vec<Edit>> {
+    pub(super) fn enable_in_sentinel(&self, sentinel: &Server, monitor: Option<&Monitor>, name: &str) -> Option<Vec<Edit>> {
         if let Some(setting) = Self::sentinel_setting(sentinel, name) {
             return Some(vec![Edit::replace(&setting.place, name, setting.values.get(1)?, "yes")]);
         }
-        let is_its_line = |(line, place): &(String, Place)| line.starts_with("sentinel monitor") && place.line == monitor.place.line;
-        if self.lines(sentinel).iter().any(is_its_line) {
-            Some(vec![Edit::Insert { place: monitor.place.clone(), lines: vec![format!("sentinel {name} yes")] }])
+        let is_its_line = |(line, place): &(String, Place)| {
+            line.starts_with("sentinel monitor") && monitor.is_none_or(|monitor| place.line == monitor.place.line)
+        };
+        if let Some((_, place)) = self.lines(sentinel).into_iter().find(is_its_line) {
+            Some(vec![Edit::Insert { place, lines: vec![format!("sentinel {name} yes")] }])
         } else {
             self.add_arguments(sentinel, &["--sentinel", name, "yes"])
         }
@@ -218,7 +211,8 @@ impl Facts<'_> {
 
     /// Appends to each command of a line that starts the server.
     pub(super) fn append(&self, server: &Server, line: &str, place: &Place, words: &str) -> Edit {
-        Edit::replace(place, "", line, with_arguments(line, self.runs(server), words).unwrap_or_else(|| line.to_owned()))
+        let longer = if runs_arguments(line) { Some(format!("{line} {words}")) } else { with_arguments(line, self.runs(server), words) };
+        Edit::replace(place, "", line, longer.unwrap_or_else(|| line.to_owned()))
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.
@@ -253,21 +247,7 @@ impl Facts<'_> {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[rstest::rstest]
-    #[case::the_password("replica-cannot-log-in", "auth.enabled", true, false)]
-    #[case::tls("clients-cannot-connect", "redis.tls.enabled", true, false)]
-    #[case::a_policy("policy-blocks-replication", "networkPolicy.enabled", true, false)]
-    #[case::a_switch_that_the_rule_does_not_ask_for("probe-kills-redis", "livenessProbe.enabled", true, false)]
-    #[case::persistence_that_is_on("data-on-no-volume", "persistence.enabled", true, false)]
-    #[case::persistence_that_is_off("data-on-temporary-volume", "authentik.persistence.enabled", false, true)]
-    #[case::its_opposite("data-on-temporary-volume", "ephemeral", true, true)]
-    fn a_switch_flips_only_as_the_rule_asks(#[case] rule: &str, #[case] key: &str, #[case] position: bool, #[case] flips: bool) {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, format!("enabled: {position}\n")).expect("written");
-        assert_eq!(in_values(rule, key, &Place { line: 1, ..Place::of_file(&file) }, &[]).is_some(), flips);
-    }
+/// Whether it is the last line of a script that runs its arguments.
+fn runs_arguments(line: &str) -> bool {
+    ["exec \"$@\"", "exec docker-entrypoint.sh \"$@\""].iter().any(|start| line.starts_with(start))
 }

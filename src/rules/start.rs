@@ -1,11 +1,12 @@
 //! The manifests cannot be read or applied.
 
 use crate::{
-    manifest::{Edit, ManifestError, Object, Refusal},
+    manifest::{Edit, ManifestError, Object, Refusal, json::every_text, replacing_generator},
     rules::{Facts, Rule, explanation::Explanation},
     verdict::finding::Finding,
 };
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 pub(super) const RULE: Rule = Rule {
     id: "manifests-do-not-start",
@@ -23,8 +24,13 @@ const LONGEST_PORT_NAME: usize = 15;
 const LONGEST_LABEL: usize = 63;
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let refusal = facts.object().filter(|object| object.obstacle().is_none())?.refusals().into_iter().next()?;
-    Some(facts.warn(format!("the API server refuses it: {}", refusal.reason)).at(refusal.place).certain_if(true))
+    let (workload, mut names) = (facts.object().filter(|object| object.obstacle().is_none())?, Vec::new());
+    every_text(&workload.json["spec"], &mut names);
+    let used =
+        names.into_iter().collect::<BTreeSet<_>>().into_iter().filter_map(|name| facts.set.named("Secret", workload.namespace(), name));
+    let (object, refusal) = [workload].into_iter().chain(used).find_map(|object| Some((object, object.refusals().into_iter().next()?)))?;
+    let what = if object.kind() == "Secret" { object.key().to_string() } else { "it".into() };
+    Some(facts.warn(format!("the API server refuses {what}: {}", refusal.reason)).at(refusal.place).certain_if(true))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
@@ -67,8 +73,11 @@ fn accepted(object: &Object, refusal: &Refusal) -> Option<Value> {
     text.parse::<i64>().ok().map(Into::into).or_else(|| is_port_name.then(|| tidy("", LONGEST_PORT_NAME).to_lowercase().into()))
 }
 
-/// The edit for YAML that is indented by a tab: the line gets the indentation of the key above it.
+/// The edits for manifests that cannot be read. A line that is indented by a tab gets the indentation of the key above it.
 pub(crate) fn repair_yaml(error: &ManifestError) -> Option<Vec<Edit>> {
+    if let ManifestError::Kustomize { path, words } = error {
+        return Some(vec![replacing_generator(path, words)?]);
+    }
     let ManifestError::NotYaml { place, words } = error else { return None };
     let text = std::fs::read_to_string(&*place.file).ok().filter(|_| words.contains("indented by a tab"))?;
     let mut lines = text.lines().take(usize::try_from(place.line).ok()?).collect::<Vec<_>>().into_iter().rev();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    manifest::{Index, ManifestSet, Roles, applications::Usage, pointer},
+    manifest::{Index, ManifestSet, Releases, Roles, applications::Usage, pointer},
     survival::view::{Problem, ProblemKind as Kind},
 };
 use rstest::rstest;
@@ -213,7 +213,11 @@ spec:
           exec redis-server --replicaof redis-0.redis 6379
 ";
     let finding = crate::rules::failed_start("StatefulSet default/redis".into(), String::new(), None);
-    let edits = crate::rules::repair(&ManifestSet::parse(text, "a.yaml").unwrap(), &Finding { id: "second-master".into(), ..finding });
+    let edits = crate::rules::repair(
+        &ManifestSet::parse(text, "a.yaml").unwrap(),
+        &Releases::default(),
+        &Finding { id: "second-master".into(), ..finding },
+    );
     let fixed = crate::manifest::Edit::apply(text, &edits.unwrap()).unwrap();
     assert_eq!((fixed.matches("get-master-addr-by-name m").count(), fixed.matches(" ${role:-}\n").count()), (2, 2), "{fixed}");
 }

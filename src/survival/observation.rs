@@ -46,6 +46,10 @@ pub(crate) struct Observation {
     pub(crate) left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
     pub(crate) stuck_rollout: Option<String>,
+    /// It has stopped no old pod, so there is nothing to recover from.
+    pub(crate) old_pods_serve: bool,
+    /// The faults of the event that were not injected, because an earlier one had no good end.
+    pub(crate) faults_left_out: Option<String>,
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
     pub(crate) upgrade: Option<Upgrade>,

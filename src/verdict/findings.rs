@@ -13,6 +13,9 @@ use std::{cmp::Reverse, fmt};
 /// The id of a loss or failure that no rule explains, such as one in an older report.
 pub(crate) const SURVIVAL: &str = "survival";
 
+/// The id of a symptom for which no rule found evidence.
+pub(crate) const CAUSE_UNKNOWN: &str = "cause-unknown";
+
 /// A finding with the manifests that it is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -67,6 +70,13 @@ impl Finding {
     /// The finding for what may be a Redis and has no result.
     pub(crate) fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
+    }
+
+    /// Whether it is the cause, seen at another event, of the symptom that ends the evidence of `unknown`. Times and pods may differ.
+    fn explains(&self, unknown: &Self) -> bool {
+        let shape = |line: &String| line.replace(char::is_numeric, "");
+        let symptom = unknown.evidence.last().map(shape);
+        self.id != CAUSE_UNKNOWN && self.basis == Basis::Observed && self.evidence.iter().any(|line| Some(shape(line)) == symptom)
     }
 
     pub(super) fn merge(&mut self, mut other: Self) {
@@ -196,6 +206,12 @@ impl Verdict {
         let mut all = scenario.findings();
         let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else { return all };
         let mut events = self.events().filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
+        for unknown in all.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN && survival.lost == 0) {
+            let mut others = events.clone().flat_map(|(_, its)| &its.details.findings);
+            if let Some(known) = others.find(|known| known.explains(unknown)) {
+                *unknown = Finding { severity: unknown.severity, events: unknown.events.clone(), ..known.clone() };
+            }
+        }
         // An event that has run replaces what was predicted for it.
         let has_run = |event| event != survival.event && events.clone().any(|(_, its)| its.event == event && its.fate != Fate::NotTried);
         all.retain(|finding| !matches!(finding.events[..], [event] if event.is_on_request() && finding.basis == Basis::Predicted && has_run(event)));
@@ -215,6 +231,20 @@ impl Verdict {
 mod tests {
     use super::*;
     use crate::verdict::survival::Event;
+
+    #[rstest::rstest]
+    #[case("after 31 s: redis-2 is not in sync", &["replica-cannot-log-in"])]
+    #[case("after 31 s: redis-2 is not ready", &["replica-cannot-log-in", CAUSE_UNKNOWN])]
+    fn a_cause_that_one_event_shows_explains_the_same_symptom_at_another(#[case] symptom: &str, #[case] ids: &[&str]) {
+        let seen = |event, id, line: &str| {
+            let mut survival = Survival::sample(event, Fate::Keeps, None).with(id, Severity::Error, "why");
+            survival.details.findings[0].evidence.push(line.into());
+            survival
+        };
+        let known = seen(Event::PodDeleted, ids[0], "after 9 s: redis-1 is not in sync");
+        let findings = Verdict::of_events([known, seen(Event::NodeLost, CAUSE_UNKNOWN, symptom)]).findings();
+        assert_eq!(findings.iter().map(|reported| reported.finding.id.as_str()).collect::<Vec<_>>(), ids);
+    }
 
     #[test]
     fn a_cause_is_reported_once_with_its_worst_severity() {

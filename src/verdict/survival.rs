@@ -82,6 +82,9 @@ pub struct Details {
     /// Each time that a master was replaced, or should have been.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<Failover>,
+    /// The faults of the event that were not injected, because an earlier one had no good end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) faults_left_out: Option<String>,
     /// Whether the deployment ended with one writable master per shard and all replicas in sync.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered: Option<bool>,
@@ -260,7 +263,15 @@ impl<'v> Survivals<'v> {
     /// Of several repetitions the worst one counts.
     fn take(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
         let rank = |one: &Survival, standing: Standing| {
-            (one.loses(), one.fate, standing, one.stays_down(), one.lost_in_flight().map(|writes| writes.lost), one.down_ms)
+            (
+                one.loses(),
+                one.fate,
+                standing,
+                one.stays_down(),
+                one.details.failovers.len(),
+                one.lost_in_flight().map(|writes| writes.lost),
+                one.down_ms,
+            )
         };
         let known = self.results.get_mut(&survival.event);
         findings.extend(known.iter().flat_map(|known| &known.findings));

@@ -4,7 +4,7 @@ use super::Repository;
 use regex::RegexBuilder;
 use rstest::rstest;
 use serde_json::Value;
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/repositories");
 
@@ -57,4 +57,26 @@ fn each_command_gives_the_right_answer(#[values("check", "verify", "gate", "fix"
     let rows: Vec<&str> = rows.filter(|row| row.split('\t').nth(1).is_some_and(|cell| cell.split(' ').next() == Some(command))).collect();
     let wrong: Vec<String> = rows.iter().copied().filter_map(differences).collect();
     assert!(!rows.is_empty() && wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
+    let errors = |repository: &Repository, command: &str| -> BTreeSet<String> {
+        let report: Value = serde_json::from_str(&repository.run(&format!("{command} --format json")).stdout).unwrap_or_default();
+        let errors = report["findings"].as_array().into_iter().flatten().filter(|finding| finding["severity"] == "error");
+        errors.map(|finding| finding["id"].to_string()).collect()
+    };
+    let cases = fs::read_dir(FOLDER).expect("the cases").map(|entry| entry.expect("a case").path());
+    let (mut compared, mut wrong) = (0, Vec::new());
+    for case in cases.filter(|case| case.is_dir()) {
+        let repository = repository(&case.to_string_lossy());
+        let predicted = errors(&repository, "check .");
+        if !predicted.is_empty() {
+            let observed = errors(&repository, "verify . --event container-killed,backup-restored");
+            wrong
+                .extend((!predicted.is_subset(&observed)).then(|| format!("{}: check {predicted:?}, verify {observed:?}", case.display())));
+            compared += 1;
+        }
+    }
+    assert!(compared >= 8 && wrong.is_empty(), "{compared} compared\n{}", wrong.join("\n"));
 }

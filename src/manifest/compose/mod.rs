@@ -20,7 +20,7 @@ use self::{
     written::Written,
 };
 use super::{
-    Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+    Edit, Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
     concern::is_redis_service,
     files,
     json::{list, map, text},
@@ -53,6 +53,8 @@ const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 
 /// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of the Deployment stands for it.
 const NO_RESTART: &str = "/restart";
+/// The same for a Redis whose port other machines reach.
+const OPEN_PORT: &str = "/open-port";
 
 /// Places and what is to be said of them.
 type Remarks = Vec<(Place, String)>;
@@ -298,6 +300,7 @@ impl Project {
                 open.published
             );
             set.remarks.push((place("ports", &port.to_string()), words));
+            object.places.insert(OPEN_PORT.to_owned(), place("ports", &port.to_string()));
         }
         if text(service, "/network_mode") == "host" {
             let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");
@@ -324,6 +327,24 @@ impl Object {
     /// Where a Redis of a Compose file lacks a restart policy that covers a reboot.
     pub(crate) fn missing_restart_policy(&self) -> Option<Place> {
         self.places.get(NO_RESTART).cloned()
+    }
+
+    /// Where a Redis of a Compose file publishes its port to other machines.
+    pub(crate) fn open_port(&self) -> Option<Place> {
+        self.places.get(OPEN_PORT).cloned()
+    }
+
+    /// The edits that give a service of a Compose file a new named volume at this path.
+    pub(crate) fn named_volume(&self, path: &str) -> Option<Vec<Edit>> {
+        let written = Written::read(&[self.place.file.to_path_buf()]).ok()?;
+        let (file, name) = (written.documents().next()?, format!("{}-data", self.service_name()));
+        let (mounts, declared) = (pointer::join("/services", self.service_name()) + "/volumes", pointer::join("/volumes", &name));
+        let entry = Value::from(format!("{name}:{path}"));
+        let mount = match file.items_at(&mounts).find(|(_, mount)| *mount == path) {
+            Some((anonymous, _)) => Edit::set(file, &anonymous, entry),
+            None => Edit::push(file, &mounts, entry),
+        };
+        (!file.places.contains_key(&declared)).then(|| vec![mount, Edit::set(file, &declared, Value::Null)])
     }
 
     /// Whether it is a Redis of a Compose file that keeps its data in the container itself.

@@ -5,7 +5,7 @@ use super::{
     install::Installed,
     values::{Set, leaves},
 };
-use crate::manifest::{ManifestSet, Object, Place, Roles, pointer};
+use crate::manifest::{Edit, ManifestSet, Object, Place, Roles, pointer};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -88,6 +88,51 @@ impl Releases {
             }
         }
         None
+    }
+}
+
+/// The values in force for one release.
+pub(crate) struct InForce<'r> {
+    installed: &'r Installed,
+    leaves: BTreeMap<String, Leaf>,
+}
+
+impl Releases {
+    /// The values of the release that renders this object, such as `StatefulSet shop/redis`.
+    pub(crate) fn values_for(&self, subject: &str) -> Option<InForce<'_>> {
+        let length = |installed: &Installed| {
+            let renders = |object: &&Object| subject.starts_with(object.kind()) && subject.contains(object.name());
+            installed.objects.iter().filter(renders).map(|object| object.name().len()).max()
+        };
+        let (_, installed) = self.installed.iter().filter_map(|one| Some((length(one)?, one))).max_by_key(|(length, _)| *length)?;
+        Some(InForce { installed, leaves: installed.values() })
+    }
+}
+
+impl InForce<'_> {
+    /// Each value with its pointer and its line.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &Value, &Place)> {
+        self.leaves.iter().map(|(at, leaf)| (at.as_str(), &leaf.value, &leaf.place))
+    }
+
+    /// Changes values of one map where they are written. Defaults of a chart that is not the user's go into the user's values.
+    pub(crate) fn edits(&self, changes: Vec<(String, Value)>) -> Option<Vec<Edit>> {
+        let (mut edits, mut added) = (Vec::new(), serde_json::Map::new());
+        let parent = pointer::parent(&changes.first()?.0)?.to_owned();
+        let own = self.installed.prepared.values.last().filter(|values| values.place.file.is_file());
+        // An environment that sets one of them gets the others too.
+        let is_own = changes.iter().any(|(at, _)| self.leaves.get(at).is_some_and(|leaf| leaf.is_own));
+        for (at, value) in changes {
+            match self.leaves.get(&at).filter(|leaf| leaf.place.file.is_file() && leaf.is_own == is_own) {
+                Some(leaf) => edits.push(Edit::Set { place: leaf.place.clone(), is_entry: false, keys: Vec::new(), value }),
+                None if own?.at(&parent).is_some() => edits.push(Edit::set(own?, &at, value)),
+                None => drop(added.insert(pointer::unescape(&at[parent.len() + 1..]), value)),
+            }
+        }
+        if !added.is_empty() {
+            edits.push(Edit::set(own?, &parent, added));
+        }
+        Some(edits)
     }
 }
 

@@ -14,7 +14,7 @@ mod repository;
 mod values;
 
 use super::{Place, files, yaml};
-pub(crate) use decider::addressed;
+pub(crate) use decider::{InForce, addressed};
 pub(super) use declared::{Declared, Folder, Installs, declarations, may_declare};
 pub(super) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use install::Releases;

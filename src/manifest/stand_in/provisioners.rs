@@ -57,6 +57,11 @@ pub(super) fn of_class(name: &str) -> Option<Storage> {
     KNOWN.iter().find(|(.., parts)| parts.iter().any(|part| padded.contains(part))).map(|(storage, ..)| *storage)
 }
 
+/// Whether the volumes of a class are disks with a file system of their own, by its provisioner or else by its name.
+pub(crate) fn gives_disks(class: &str, provisioner: Option<&str>) -> bool {
+    provisioner.map_or_else(|| of_class(class), of_provisioner) == Some(Disk)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -39,12 +39,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, port) = (&facts.redis.server, facts.redis.server.port);
-    let peers = (0..facts.pods()).map(|ordinal| facts.pod_name(server, ordinal)).collect::<Option<Vec<_>>>();
-    let peers = peers.filter(|_| facts.value("lifecycle/postStart").is_none())?.join(" ");
-    // A node that knows no other one is left alone, so that the cluster can still be created.
+    let first = facts.pod_name(server, 0).filter(|_| facts.value("lifecycle/postStart").is_none())?;
+    let (peer, last) = (first.replacen("-0.", "-$ordinal.", 1), facts.pods() - 1);
     let script = format!(
-        "(for round in $(seq 30); do sleep 2; redis-cli -p {port} cluster nodes | grep -q fail || continue; for peer in {peers}; do \
-    redis-cli -p {port} cluster meet $(getent hosts $peer | cut -d ' ' -f 1) {port}; done; done) >/dev/null 2>&1 &"
+        "# Find the other nodes at their new addresses. A node that knows none is left alone.
+for round in $(seq 30); do
+  sleep 2
+  redis-cli -p {port} cluster nodes | grep -q fail || continue
+  for ordinal in $(seq 0 {last}); do
+    redis-cli -p {port} cluster meet $(getent hosts {peer} | cut -d ' ' -f 1) {port}
+  done
+done >/dev/null 2>&1 &
+"
     );
     Some(vec![facts.set_in_container("lifecycle/postStart", json!({"exec": {"command": ["sh", "-c", script]}}))?])
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{Edit, Place},
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     verdict::finding::Finding,
 };
 
@@ -10,15 +10,25 @@ pub(super) const RULE: Rule = Rule {
     id: "comment-after-setting",
     explanation: "In a Redis config file, only a line that begins with `#` is a comment.",
     fix: "Move the comment to a line of its own.",
+    confirm,
     check,
     example: Some(["redis.conf: 'save 900 1 # every 15 minutes'", "redis.conf: |\n  # every 15 minutes\n  save 900 1"]),
     repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    commented(context.facts).iter().find_map(|(line, _)| super::container_does_not_start::logged(context, &format!(">>> '{line}'")))
+}
+
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (_, place) = commented(facts).into_iter().next()?;
-    Some(facts.warn("Redis would refuse to start: it reads a comment behind a setting as further values").at(place))
+    Some(
+        facts
+            .warn("Redis would refuse to start: it reads a comment behind a setting as further values")
+            .at(place)
+            .certain_if(facts.starts_as_written()),
+    )
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

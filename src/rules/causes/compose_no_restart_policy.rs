@@ -25,8 +25,9 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    // The line is that of the service, or that of its `restart`.
-    let place = facts.object()?.missing_restart_policy()?;
-    let set = |keys| Edit::Set { place: place.clone(), is_entry: false, keys, value: "unless-stopped".into() };
-    Some(vec![Edit::FirstOf(vec![set(vec!["restart".into()]), set(Vec::new())])])
+    // The service's own key also overrides one from an anchor.
+    let (object, value) = (facts.object()?, || "unless-stopped".into());
+    let added = Edit::Set { place: object.place.clone(), is_entry: false, keys: vec!["restart".into()], value: value() };
+    let changed = Edit::Set { place: object.missing_restart_policy()?, is_entry: false, keys: Vec::new(), value: value() };
+    Some(vec![Edit::FirstOf(vec![added, changed])])
 }

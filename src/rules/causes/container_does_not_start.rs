@@ -13,7 +13,7 @@ pub(super) const RULE: Rule = Rule {
         error.",
     fix: "",
     confirm,
-    repair: Some(repair),
+    repair: Some(default_master),
     ..Rule::UNKNOWN
 };
 
@@ -21,23 +21,17 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash])?;
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
     let explanation = context.explain(&crash.text).at(crash.place.clone());
-    let resolves = context.facts.mention(context.server(), &["resolve-hostnames yes"]).is_some();
-    Some(match (crash.text.contains("Can't resolve"), resolves) {
-        (true, false) => explanation.fix("Add `sentinel resolve-hostnames yes` (Redis 6.2 or later)."),
-        (true, true) => explanation.fix("Check the master's name. A pod that is not ready has one only with `publishNotReadyAddresses`."),
-        (false, _) => explanation,
+    Some(if crash.text.contains("Can't resolve") {
+        explanation.fix("Check the master's name. A pod that is not ready has one only with `publishNotReadyAddresses`.")
+    } else {
+        explanation
     })
 }
 
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let rules = [
-        super::misspelt_setting::RULE,
-        super::comment_after_setting::RULE,
-        super::sentinel_cannot_resolve::RULE,
-        super::sentinel_config_read_only::RULE,
-    ];
-    default_master(facts, finding)
-        .or_else(|| rules.iter().filter(|rule| (rule.check)(facts).is_some()).find_map(|rule| rule.repair?(facts, finding)))
+/// The crash, if its log has this text.
+pub(super) fn logged(context: &Context<'_>, text: &str) -> Option<Explanation> {
+    let crash = context.crash().filter(|crash| crash.text.contains(text))?;
+    Some(context.explain(&crash.text).at(crash.place.clone()))
 }
 
 /// A script that looks for the master finds none at the first start, and leaves the host empty.

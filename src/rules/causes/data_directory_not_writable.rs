@@ -1,7 +1,7 @@
 //! Redis may not write to its data directory.
 
 use crate::{
-    manifest::{Edit, roles::Volume},
+    manifest::{Edit, gives_disks, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::view::ProblemKind,
     verdict::{finding::Finding, survival::Cause},
@@ -10,7 +10,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "data-directory-not-writable",
     explanation: "A new disk belongs to root. A Redis that runs as another user cannot save there: it crashes, answers `MISCONF`, or \
-        fails to save at shutdown. A read-only mount has the same effect.",
+        fails to save at shutdown. A read-only mount has the same effect. The image of Redis 8 takes over its directory only if \
+        that holds nothing else, and an ext4 disk has `lost+found`.",
     fix: "Set `fsGroup` in the pod's `securityContext` to the group that Redis runs as.",
     confirm,
     check,
@@ -44,6 +45,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if line.contains("Read-only") || data.volume == Volume::Container {
         return Some(explanation.at(data.place.clone()).fix("Mount a writable volume at the data directory."));
     }
+    if let Some(found) = lost_and_found(context.facts) {
+        return Some(Explanation {
+            why: found.why.replacen("would not be", "is not", 1),
+            place: found.place,
+            fix: found.fix,
+            ..explanation
+        });
+    }
     let explanation = explanation.at(context.field("securityContext/runAsUser").or_else(|| context.field("securityContext")));
     Some(if context.facts.is_compose(context.server()) {
         explanation.fix(FOR_COMPOSE)
@@ -55,7 +64,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let user = facts.value("securityContext/runAsUser")?.as_u64().filter(|user| *user != 0)?;
+    let Some(user) = facts.value("securityContext/runAsUser") else { return lost_and_found(facts) };
+    let user = user.as_u64().filter(|user| *user != 0)?;
     if facts.is_compose(&facts.redis.server) {
         let is_other = user != 999 && facts.value("securityContext/fsGroup").is_none() && facts.redis.server.id.image.is_official();
         let why = format!("user {user} would not be allowed to write to a new named volume");
@@ -67,8 +77,26 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     (is_claim && !is_given).then(|| facts.warn_at("securityContext/runAsUser", why))
 }
 
+/// The entry point of Redis 8 on a disk that belongs to root.
+fn lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
+    let (server, data) = (&facts.redis.server, &facts.redis.data);
+    let workload = facts.workload(server)?;
+    let class = match &data.volume {
+        Volume::Claim { object, .. } => facts.set.get(object.as_ref()?)?.str_at("/spec/storageClassName")?,
+        Volume::Template { name } => workload.claim_template(name)?.1["spec"]["storageClassName"].as_str()?,
+        _ => return None,
+    };
+    let provisioner = facts.set.named("StorageClass", "", class).and_then(|class| class.str_at("/provisioner"));
+    let is_changed = facts.value("securityContext/runAsUser").is_some()
+        || workload.object.at(&format!("{}/subPath", data.mount)).is_some()
+        || facts.mention(server, &["chown", "chmod", "lost+found", "exec ", "sh -c"]).is_some();
+    let group = facts.needed_group().filter(|_| !is_changed && data.dir == data.mount_path && facts.is_persistent())?;
+    let why =
+        format!("Redis would not be allowed to write to a disk of class {class}: its image leaves a directory with lost+found to root");
+    gives_disks(class, provisioner)
+        .then(|| facts.warn_at("image", why).fix(format!("Set `fsGroup: {group}` in the pod's `securityContext`.")))
+}
+
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.object().filter(|object| !object.is_of_compose())?;
-    let group = facts.value("securityContext/runAsGroup").or_else(|| facts.value("securityContext/runAsUser"))?;
-    Some(vec![facts.set_in_pod("securityContext/fsGroup", group.clone())?])
+    Some(vec![facts.fs_group().filter(|_| !facts.is_compose(&facts.redis.server))?])
 }

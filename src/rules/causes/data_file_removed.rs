@@ -62,7 +62,9 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
 /// A command that removes a snapshot or an append-only file.
 fn removal(facts: &Facts<'_>) -> Option<(String, Place)> {
-    let removes = |command: &&str| command.starts_with("rm ") && logs::has_any(command, &["dump.rdb", "*.rdb", "appendonly", "/data/*"]);
+    // Redis writes to `temp-…` before it renames the file.
+    let is_data = |word: &str| !word.contains("temp-") && logs::has_any(word, &["dump.rdb", "*.rdb", "appendonly", "/data/*"]);
+    let removes = |command: &&str| command.starts_with("rm ") && command.split(' ').any(is_data);
     let lines = facts.lines(&facts.redis.server);
     lines.iter().find_map(|(line, place)| Some((line.split([';', '&']).map(str::trim).find(removes)?.to_owned(), place.clone())))
 }

@@ -71,6 +71,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut edits = vec![facts.push(&format!("{}/volumeMounts", server.id.pointer), json!({"name": name, "mountPath": directory}))?];
     if workload.object.kind() == "StatefulSet" {
         edits.push(facts.push("/spec/volumeClaimTemplates", Facts::new_claim(name))?);
+        edits.extend(facts.fs_group());
     } else {
         // Several pods must not share a claim.
         let (volume, claim) = facts.claim_volume(name).filter(|_| server.replicas == Some(1))?;

@@ -16,7 +16,7 @@ pub(super) const RULE: Rule = Rule {
     check,
     example: Some([
         "volume: {emptyDir: {}, persistentVolumeClaim: null}",
-        "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: appendonly no",
+        "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: |\n  appendonly no\n  save \"\"",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -48,17 +48,25 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let data = &facts.redis.data;
-    let append_only = facts.persistence()?.0;
+    let (append_only, saves) = facts.persistence()?;
+    // An emptyDir that somebody mounted for snapshots was meant to keep something.
+    let is_meant = saves && facts.usage.kind().is_none() && !facts.is_compose(&facts.redis.server);
     let what = if append_only { "the append-only file" } else { "the data" };
     let is_temporary = matches!(data.volume, Volume::EmptyDir { .. })
         && facts.redis.unknown_dir.is_none()
-        && (append_only || facts.usage.needs_data())
+        && (append_only || is_meant || facts.usage.needs_data())
         && !facts.redis.replicates;
-    is_temporary.then(|| facts.warn(format!("{what} goes with the pod: {} is on a temporary volume", data.dir)).at(data.place.clone()))
+    let workload = facts.workload(&facts.redis.server).filter(|_| is_temporary)?;
+    let volume = workload.object.str_at(&format!("{}/name", data.mount)).and_then(|name| workload.volume(name));
+    let place = volume.map_or_else(|| data.place.clone(), |(pointer, _)| workload.object.place_of(&pointer));
+    Some(facts.warn(format!("{what} goes with the pod: {} is on a temporary volume", data.dir)).at(place))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (server, object) = (&facts.redis.server, facts.object().filter(|object| facts.pods() == 1 && !object.is_of_compose())?);
+    let (server, object) = (&facts.redis.server, facts.object().filter(|_| facts.pods() == 1)?);
+    if object.is_of_compose() {
+        return object.named_volume(&facts.redis.data.dir);
+    }
     let name = object.str_at(&format!("{}/name", facts.redis.data.mount))?;
     let (pointer, _) = facts.workload(server)?.volume(name)?;
     let (volume, claim) = facts.claim_volume(name)?;

@@ -1,4 +1,4 @@
-//! A Redis without a password is reachable from outside the cluster.
+//! A Redis without a password is reachable from other machines.
 
 use crate::{
     manifest::{ManifestSet, Object, Workload, json},
@@ -21,8 +21,13 @@ const GATEWAYS: [&str; 8] =
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    if facts.has_login() || server.config.setting("tls-port").is_some() {
+    let needs_certificate = server.tls.is_some() && server.port == 0 && server.config.is_on("tls-auth-clients", true);
+    if facts.has_login() || needs_certificate {
         return None;
+    }
+    if let Some(place) = facts.object()?.open_port() {
+        let why = "the published port opens a Redis without a password to other machines";
+        return Some(facts.warn(why).at(place).fix("Publish the port on `127.0.0.1` only, remove it, or set `requirepass`."));
     }
     let mut services = server.services.iter().filter_map(|service| facts.set.get(&service.key));
     let on_host = || Exposure::of_pod(&facts.workload(server).filter(|_| !facts.is_compose(server))?);

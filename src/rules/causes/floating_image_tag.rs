@@ -4,7 +4,7 @@ use crate::rules::{Facts, Rule, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "floating-image-tag",
-    explanation: "With `latest`, each node runs what it pulled last. An older Redis cannot read the files of a newer one.",
+    explanation: "With `latest` or `alpine`, each node runs what it pulled last. An older Redis cannot read the files of a newer one.",
     fix: "Name a version, such as `redis:7.4`. Check first which one runs: `INFO server`.",
     check,
     example: Some(["container: {image: redis:latest}", "container: {image: redis:7.4}"]),
@@ -12,7 +12,9 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_floating = facts.redis.server.id.image.is_latest() && facts.is_persistent();
+    let image = &facts.redis.server.id.image;
+    let has_no_number = image.is_official() && image.digest.is_none() && image.major().is_none();
+    let is_floating = (image.is_latest() || has_no_number) && facts.is_persistent();
     is_floating.then(|| {
         facts.warn_at("image", "a restart may bring another major version, whose files the old one cannot read: the image has no version")
     })

@@ -1,10 +1,9 @@
 //! Masters that do not know each other share a Service or a claim.
 
 use crate::{
-    manifest::{Edit, roles::Volume},
+    manifest::roles::Volume,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{observation::Observation, persistence::Storage, view::Topology},
-    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -16,7 +15,6 @@ pub(super) const RULE: Rule = Rule {
     inspect,
     check,
     example: Some(["spec: {replicas: 3}", "spec: {replicas: 3}\nservice: {clusterIP: None}"]),
-    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -46,10 +44,6 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let why =
         format!("the {} pods behind Service {} do not replicate: a client may not find what it wrote", facts.pods(), service.key.name);
     Some(facts.warn(why).at(facts.object()?.place_of("/spec/replicas")).endangers_data())
-}
-
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![Edit::set(facts.object()?, "/spec/replicas", 1)])
 }
 
 /// Several masters wrote to the same files, and one of them lost its writes.

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     verdict::finding::Finding,
 };
 
@@ -10,15 +10,22 @@ pub(super) const RULE: Rule = Rule {
     id: "misspelt-setting",
     explanation: "Redis exits at a setting that it does not know.",
     fix: "Correct the name.",
+    confirm,
     check,
     example: Some(["redis.conf: apendfsync always", "redis.conf: appendfsync always"]),
     repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let (name, meant) = misspelt(context.facts)?;
+    Some(super::container_does_not_start::logged(context, &format!(">>> '{name}"))?.fix(format!("Correct {name} to {meant}.")))
+}
+
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (name, meant) = misspelt(facts)?;
-    Some(facts.warn_of(name, format!("Redis may refuse to start: there is no setting {name}; did you mean {meant}?")))
+    let why = format!("Redis would refuse to start: there is no setting {name}; did you mean {meant}?");
+    Some(facts.warn_of(name, why).certain_if(facts.starts_as_written()))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -6,6 +6,7 @@ mod append_only_ignores_snapshot;
 mod appendfsync_everysec;
 mod appendfsync_no;
 mod budget_blocks_drain;
+mod byte_order_mark;
 mod cache_and_queue_share_redis;
 mod cache_without_eviction;
 mod claim_too_small;
@@ -60,6 +61,7 @@ mod replica_cannot_log_in;
 mod replica_follows_old_master;
 mod replicas_on_one_node;
 mod rollback_loses_data;
+mod rollout_hangs;
 mod rollout_waits_for_volume;
 mod second_master;
 mod sentinel_cannot_log_in;
@@ -70,7 +72,9 @@ mod sentinel_knows_redis_twice;
 mod sentinel_monitors_wrong_address;
 mod sentinel_never_starts;
 mod sentinel_quorum_unreachable;
+mod sentinels_share_id;
 mod service_selects_replicas;
+mod service_variable_as_port;
 mod setting_without_effect;
 mod sigterm_not_delivered;
 mod snapshot_only;
@@ -118,6 +122,12 @@ pub(super) const RULES: &[Rule] = &[
     data_file_removed::RULE,
     acl_blocks_transaction_replay::RULE,
     snapshot_only::RULE,
+    byte_order_mark::RULE,
+    service_variable_as_port::RULE,
+    misspelt_setting::RULE,
+    comment_after_setting::RULE,
+    sentinel_cannot_resolve::RULE,
+    sentinel_config_read_only::RULE,
     container_does_not_start::RULE,
     protected_mode::RULE,
     pod_unschedulable::RULE,
@@ -131,6 +141,7 @@ pub(super) const RULES: &[Rule] = &[
     replica_cannot_log_in::RULE,
     replica_cannot_connect::RULE,
     replica_follows_old_master::RULE,
+    sentinels_share_id::RULE,
     sentinel_quorum_unreachable::RULE,
     sentinel_counts_dead_peers::RULE,
     sentinel_cannot_log_in::RULE,
@@ -144,14 +155,12 @@ pub(super) const RULES: &[Rule] = &[
     too_few_replicas_to_write::RULE,
     service_selects_replicas::RULE,
     clients_cannot_connect::RULE,
+    rollout_hangs::RULE,
     compose_no_restart_policy::RULE,
     config_file_not_read::RULE,
     setting_without_effect::RULE,
     variable_without_effect::RULE,
     memory_unbounded::RULE,
-    misspelt_setting::RULE,
-    sentinel_cannot_resolve::RULE,
-    sentinel_config_read_only::RULE,
     too_few_sentinels::RULE,
     replicas_on_one_node::RULE,
     no_disruption_budget::RULE,
@@ -163,7 +172,6 @@ pub(super) const RULES: &[Rule] = &[
     floating_image_tag::RULE,
     memory_request_below_maxmemory::RULE,
     no_headless_service::RULE,
-    comment_after_setting::RULE,
     cache_without_eviction::RULE,
     cache_and_queue_share_redis::RULE,
     probe_cannot_log_in::RULE,

@@ -18,6 +18,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Raise the memory limit, or keep less data.",
     predict,
     confirm,
+    check: in_thousandths,
     example: Some([
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 1Gi}}}",
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 2Gi}}}",
@@ -37,16 +38,24 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
     context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady]).filter(|_| context.is_down())?;
     context.member()?.last_exit.as_ref().filter(|(reason, _)| reason == "OOMKilled")?;
-    Some(
-        context
-            .explain(format!("the container {} runs out of memory: OOMKilled", context.server().id.name))
-            .at(context.field("resources/limits/memory")),
-    )
+    let why = format!("the container {} runs out of memory: OOMKilled", context.server().id.name);
+    in_thousandths(context.facts).or_else(|| Some(context.explain(why).at(context.field("resources/limits/memory"))))
+}
+
+/// The number of a memory limit such as `512m`.
+fn thousandths<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+    facts.value("resources/limits/memory")?.as_str()?.strip_suffix('m').filter(|number| number.len() < 7)
+}
+
+fn in_thousandths(facts: &Facts<'_>) -> Option<Explanation> {
+    let number = thousandths(facts)?;
+    let why = format!("the container cannot start: the memory limit {number}m is {number} thousandths of a byte");
+    Some(facts.warn_at("resources/limits/memory", why).fix(format!("Write `{number}Mi`.")).certain_if(true))
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let Some((maxmemory, limit)) = facts.redis.maxmemory().zip(facts.redis.memory_limit(facts.set)) else { return Vec::new() };
-    if maxmemory.is_some_and(|maxmemory| maxmemory < limit / 10 * 9) {
+    if thousandths(facts).is_some() || maxmemory.is_some_and(|maxmemory| maxmemory < limit / 10 * 9) {
         return Vec::new();
     }
     vec![explain(Explanation::new(&facts.redis.server, "Redis may be OOM-killed"), facts, maxmemory, limit).of_event(Event::MemoryFull)]
@@ -69,6 +78,10 @@ fn explain(start: Explanation, facts: &Facts<'_>, maxmemory: Option<u64>, limit:
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    if thousandths(facts).is_some() {
+        let in_mebibytes = |field: &str| facts.set_in_container(field, format!("{}Mi", facts.value(field)?.as_str()?.strip_suffix('m')?));
+        return Some(["resources/limits/memory", "resources/requests/memory"].into_iter().filter_map(in_mebibytes).collect());
+    }
     let limit = facts.redis.memory_limit(facts.set)?;
     let Some(bytes) = facts.redis.maxmemory()? else { return facts.configure("maxmemory", &format!("{}mb", limit >> 21)) };
     let mebibytes = bytes.saturating_mul(2).max(limit / 2 * 3).div_ceil(1 << 20);

@@ -1,9 +1,12 @@
 //! A Service sends clients to a Redis that is loading.
 
 use crate::{
+    manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::Limit,
+    verdict::finding::Finding,
 };
+use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "ready-while-loading",
@@ -16,6 +19,7 @@ pub(super) const RULE: Rule = Rule {
         "container: {readinessProbe: {exec: {command: [redis-cli, ping]}}}",
         "container: {readinessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
     ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -29,7 +33,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         Some(_) => "its readiness probe passes",
     };
     let why = format!("{} sends clients to a Redis that still loads its data: {why}", context.observation.route);
-    Some(context.explain(why).at(context.field("readinessProbe")))
+    Some(context.explain(why).at(context.field("readinessProbe")).fix(advice(context.facts)))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
@@ -43,5 +47,26 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_exposed = facts.is_persistent() && facts.redis.server.services.iter().any(|service| !service.headless);
     let is_guarded = |probe| facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false);
     let why = "a Service would send clients to a Redis that still loads its data: no readiness probe waits for PONG";
-    (is_exposed && !is_guarded("readinessProbe") && !is_guarded("startupProbe")).then(|| facts.warn_at("readinessProbe", why))
+    (is_exposed && !is_guarded("readinessProbe") && !is_guarded("startupProbe"))
+        .then(|| facts.warn_at("readinessProbe", why).fix(advice(facts)))
+}
+
+/// A probe that does not log in gets `NOAUTH` and never `PONG`.
+fn advice(facts: &Facts<'_>) -> String {
+    let server = &facts.redis.server;
+    let address = match (server.port, &server.tls) {
+        (0, Some(tls)) => format!(" -p {} --tls --cacert FILE --cert FILE --key FILE", tls.port),
+        (6379, _) => String::new(),
+        (port, _) => format!(" -p {port}"),
+    };
+    let login = if facts.redis.password.is_some() { " Give the container the password as `REDISCLI_AUTH`." } else { "" };
+    format!("Let the readiness probe pass only on `PONG`: `redis-cli{address} ping | grep -q PONG`.{login}")
+}
+
+/// Only where the probe needs no login.
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let server = Some(&facts.redis.server).filter(|server| server.port != 0 && !facts.has_login() && !facts.is_compose(server))?;
+    let command = json!(["sh", "-c", format!("redis-cli -p {} ping | grep -q PONG", server.port)]);
+    let has_other_kind = facts.value("readinessProbe").is_some_and(|probe| probe["exec"].is_null());
+    Some(vec![facts.set_in_container("readinessProbe/exec/command", command).filter(|_| !has_other_kind)?])
 }

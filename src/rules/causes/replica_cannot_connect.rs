@@ -30,10 +30,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(explanation.at(context.replicaof()).quote(line))
 }
 
-/// The replica's last error since it was last in sync.
+/// The replica's last error since it was last in sync. A refused login counts among the last few: its fast retries cause other errors.
 pub(super) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
     const ERRORS: &[&str] =
         &["NOAUTH", "Unable to AUTH", "Unable to connect to", "Error condition on socket", "Timeout connecting", "Error reply to PING"];
     let lines = context.logs().next_back()?.lines.iter().rev().map(String::as_str);
-    lines.take_while(|line| !logs::has_any(line, &["Finished with success", "Successful partial"])).find(|line| logs::has_any(line, ERRORS))
+    let since = lines.take_while(|line| !logs::has_any(line, &["Finished with success", "Successful partial"]));
+    since.filter(|line| logs::has_any(line, ERRORS)).take(5).min_by_key(|line| !line.contains("AUTH"))
 }

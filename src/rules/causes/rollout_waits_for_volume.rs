@@ -11,6 +11,7 @@ pub(super) const RULE: Rule = Rule {
         ReadWriteOnce volume until then.",
     fix: "Set `strategy.type` to `Recreate`.",
     confirm,
+    repair: Some(|facts, _| Some(vec![facts.recreate()?])),
     ..Rule::UNKNOWN
 };
 

@@ -50,27 +50,25 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let pods: Option<Vec<String>> = (0..theirs.replicas?).map(|ordinal| facts.pod_name(theirs, ordinal)).collect();
     let hosts = pods.map(|pods| pods.join(" ")).or_else(|| Some(theirs.services.first()?.key.name.clone()))?;
     let mut lines = vec![
+        "# Follow the master that the Sentinels name, if any of them is up.".to_owned(),
         format!("for sentinel in {hosts}; do"),
         format!(
-            "  current=$(timeout 1 redis-cli -h $sentinel -p {} sentinel get-master-addr-by-name {name} 2>/dev/null | head -n 1);",
+            "  current=$(timeout 1 redis-cli -h $sentinel -p {} sentinel get-master-addr-by-name {name} 2>/dev/null | head -n 1)",
             theirs.port
         ),
-        "  case $current in ''|*' '*) continue ;; esac;".into(),
-        format!("  role='--replicaof '$current' {port}';"),
-        "  case $current in $(hostname -i)|$HOSTNAME.*) role='--replicaof no one' ;; esac;".into(),
-        "  break;".into(),
-        "done;".into(),
+        "  case $current in ''|*' '*) continue ;; esac".into(),
+        format!("  role=\"--replicaof $current {port}\""),
+        "  case $current in $(hostname -i)|$HOSTNAME.*) role='--replicaof no one' ;; esac".into(),
+        "  break".into(),
+        "done".into(),
     ];
     if !facts.redis.replicates {
-        lines.insert(0, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac;", facts.pod_name(server, 0)?));
+        lines.insert(1, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac", facts.pod_name(server, 0)?));
     }
     let starts = facts.script_lines(server);
     if starts.is_empty() {
-        let script: Vec<&str> = lines.iter().map(|line| line.trim()).collect();
-        return Some(vec![facts.wrap(server, &format!("{} exec \"$@\" $role", script.join(" ")))?]);
+        return Some(vec![facts.wrap(server, &lines, "$role", Clone::clone)?]);
     }
-    let mut lines: Vec<String> = lines.iter().map(|line| line.strip_suffix(';').unwrap_or(line).to_owned()).collect();
-    lines.insert(0, "# Follow the master that the Sentinels name, if any of them is up.".into());
     let edits = |(line, place): &(String, Place)| {
         [facts.append(server, line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
     };

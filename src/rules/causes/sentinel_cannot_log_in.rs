@@ -1,8 +1,10 @@
 //! A Sentinel lacks the password of the master or of its peers.
 
 use crate::{
+    manifest::{Edit, Place},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
+    verdict::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -16,6 +18,7 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
         "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel auth-pass m example\nredis.conf: requirepass example",
     ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -63,4 +66,16 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let sentinel = facts.sentinels().into_iter().find(|sentinel| !sentinel.monitors.is_empty() && !has_login(&sentinel.server))?;
     let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
     Some(Explanation::new(&sentinel.server, why).at(facts.monitor_line(&sentinel.server)))
+}
+
+/// Only where both config files are written alike, so that the password, or what stands for it, means the same in each.
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let (missing, sentinel) = (check(facts)?.place?, *facts.sentinels().first()?);
+    let lines = facts.lines(&facts.redis.server);
+    let written = lines.iter().find_map(|(line, place)| line.strip_prefix("requirepass ").filter(|_| place.file == missing.file))?;
+    let (line, _) = facts.lines(&sentinel.server).into_iter().find(|(line, _)| line.starts_with("sentinel monitor"))?;
+    let below = Place { line: missing.line + 1, ..missing };
+    let has_more = facts.lines(&sentinel.server).iter().any(|(_, place)| (&place.file, place.line) == (&below.file, below.line));
+    let added = format!("sentinel auth-pass {} {written}", line.split_whitespace().nth(2)?);
+    has_more.then(|| vec![Edit::Insert { place: below, lines: vec![added] }])
 }

@@ -5,7 +5,7 @@ use crate::{
         Edit,
         roles::{Monitor, Server},
     },
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
     verdict::finding::Finding,
 };
 
@@ -13,6 +13,7 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-resolve",
     explanation: "Since Redis 6.2, a Sentinel exits if it is to monitor a host name and `resolve-hostnames` is off.",
     fix: "Add `sentinel resolve-hostnames yes`.",
+    confirm,
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m redis-0.redis 6379 2",
@@ -22,15 +23,22 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let resolves = context.facts.mention(context.server(), &["resolve-hostnames yes"]).is_some();
+    super::container_does_not_start::logged(context, "Can't resolve").filter(|_| !resolves)
+}
+
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, monitor) = unresolved(facts)?;
     let why = format!("Sentinel would not start: it monitors the name {} without `sentinel resolve-hostnames yes`", monitor.host);
-    Some(Explanation::new(server, why).at(monitor.place.clone()))
+    let image = &server.id.image;
+    let is_since_6_2 = image.major().is_none_or(|major| major > 6 || major == 6 && !image.full().contains(":6.0"));
+    is_since_6_2.then(|| Explanation::new(server, why).at(monitor.place.clone()).certain_if(image.is_official()))
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (server, monitor) = unresolved(facts)?;
-    facts.enable_in_sentinel(server, monitor, "resolve-hostnames")
+fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    let sentinel = facts.sentinels().into_iter().find(|sentinel| sentinel.server.id.workload.to_string() == finding.subject)?;
+    facts.enable_in_sentinel(&sentinel.server, sentinel.monitors.first(), "resolve-hostnames")
 }
 
 fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {

@@ -76,7 +76,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
             file.starts_with("/tmp/") || !file.starts_with(&facts.redis.data.mount_path) || !facts.redis.data.volume.outlives_the_pod()
         };
         let is_own = server.id.workload == facts.redis.server.id.workload;
+        // A new id at a known address replaces the old one.
+        let is_stable = |line: &str| line.contains("sentinel announce-ip") && line.contains("name") && !line.contains("hostname -i");
         is_own
+            && !facts.lines(server).iter().any(|(line, _)| is_stable(&line.to_lowercase()))
             && server.config.files.first().is_some_and(is_temporary)
             && facts.mention(server, &["myid"]).is_none()
             && Facts::sentinel_setting(server, "myid").is_none()

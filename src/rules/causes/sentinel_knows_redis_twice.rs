@@ -54,7 +54,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (sentinel, monitor) = monitor_by_name(facts)?;
     let (_, domain) = monitor.host.split_once('.')?;
     let mut edits = facts.add_shell_arguments(&facts.redis.server, &format!("--replica-announce-ip $HOSTNAME.{domain}"))?;
-    edits.extend(facts.enable_in_sentinel(sentinel, monitor, "announce-hostnames")?);
+    edits.extend(facts.enable_in_sentinel(sentinel, Some(monitor), "announce-hostnames")?);
     Some(edits)
 }
 

@@ -49,6 +49,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             return None;
         };
         let server = context.facts.server_of(member);
-        Some(Explanation::new(server, format!("a Sentinel monitors {host}, {what}")).at(context.facts.monitor_line(server)).roles(view))
+        let why = if host.is_empty() {
+            "a Sentinel monitors a name that does not resolve".into()
+        } else {
+            format!("a Sentinel monitors {host}, {what}")
+        };
+        Some(Explanation::new(server, why).at(context.facts.monitor_line(server)).roles(view))
     })
 }

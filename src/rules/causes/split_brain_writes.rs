@@ -35,20 +35,24 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             .at(context.setting("min-replicas-max-lag").or_else(|| context.setting("min-replicas-to-write")))
             .fix("Shorten the window with a small, positive `min-replicas-max-lag`, or confirm writes with `WAIT`.")
     } else {
-        context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.setting("min-replicas-to-write"))
+        advise(
+            context.facts,
+            context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.setting("min-replicas-to-write")),
+        )
     })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_unguarded = !facts.sentinels().is_empty() && facts.known("min-replicas-to-write", "0")? == "0";
-    is_unguarded.then(|| {
-        facts.warn_of(
-            "min-replicas-to-write",
-            "a master that is cut off would keep taking writes and drop them later: min-replicas-to-write is 0",
-        )
-    })
+    let why = "a master that is cut off would keep taking writes and drop them later: min-replicas-to-write is 0";
+    is_unguarded.then(|| advise(facts, facts.warn_of("min-replicas-to-write", why)))
+}
+
+/// With one replica, the new master would refuse all writes after a failover.
+fn advise(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
+    if facts.replicas() == Some(1) { explanation.fix("Add a second replica. Then set `min-replicas-to-write 1`.") } else { explanation }
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("min-replicas-to-write", "1")
+    facts.configure("min-replicas-to-write", "1").filter(|_| facts.replicas() != Some(1))
 }

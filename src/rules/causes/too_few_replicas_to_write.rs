@@ -1,6 +1,11 @@
 //! The master answers `NOREPLICAS`.
 
-use crate::rules::{Facts, Rule, context::Context, explanation::Explanation};
+use crate::{
+    manifest::Edit,
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    verdict::finding::Finding,
+};
+use std::cmp::Ordering;
 
 pub(super) const RULE: Rule = Rule {
     id: "too-few-replicas-to-write",
@@ -10,8 +15,9 @@ pub(super) const RULE: Rule = Rule {
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 3",
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 2",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
     ]),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -28,8 +34,23 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let wanted: u64 = facts.known("min-replicas-to-write", "0")?.parse().ok()?;
-    let near = facts.roles.redis.iter().filter(|redis| redis.server.id.workload.namespace == facts.redis.server.id.workload.namespace);
-    let replicas = near.map(|redis| redis.server.replicas).sum::<Option<u64>>()?.saturating_sub(1);
-    let why = format!("the master would refuse all writes: min-replicas-to-write is {wanted} and there are {replicas} replicas");
-    (wanted > replicas).then(|| facts.warn_of("min-replicas-to-write", why))
+    let replicas = facts.replicas()?;
+    let why = match wanted.cmp(&replicas) {
+        Ordering::Greater => {
+            format!("the master would refuse all writes: min-replicas-to-write is {wanted} and there are {replicas} replicas")
+        }
+        Ordering::Equal if wanted > 0 && !facts.sentinels().is_empty() => {
+            format!(
+                "after a failover the master would refuse all writes until the old one returns: min-replicas-to-write is {wanted} of {replicas} replicas"
+            )
+        }
+        _ => return None,
+    };
+    Some(facts.warn_of("min-replicas-to-write", why))
+}
+
+/// Only while one replica is still required: without any, a master that is cut off would take writes.
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let wanted = facts.replicas()?.checked_sub(1).filter(|wanted| *wanted > 0)?;
+    facts.configure("min-replicas-to-write", &wanted.to_string())
 }

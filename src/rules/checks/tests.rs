@@ -1,7 +1,7 @@
 //! Each rule of `check` fires on its example and not on its near miss.
 
 use crate::{
-    manifest::{Edit, Index, ManifestSet, Roles, applications::Applications, embedded},
+    manifest::{Edit, Index, ManifestSet, Releases, Roles, applications::Applications, embedded},
     rules::{Rule, check, repair},
 };
 use serde_json::{Value, json};
@@ -78,15 +78,17 @@ fn each_example_fires_and_its_near_miss_does_not() {
 /// The repair of a prediction is not observed by a run, so a useless edit would count as a fix.
 #[rstest::rstest]
 #[case::a_script("[sh, -c, 'exec redis-server --requirepass $(echo $A) # all']", "$(echo $A) --replica-announce-ip $HOSTNAME.redis # all")]
-#[case::a_command("[redis-server, /conf/redis.conf]", "exec \"$@\" --replica-announce-ip $HOSTNAME.redis")]
+#[case::a_command("[redis-server, /conf/redis.conf]", "exec docker-entrypoint.sh \"$@\" --replica-announce-ip $HOSTNAME.redis\n")]
 fn the_announced_name_reaches_redis_and_the_sentinels_use_it(#[case] args: &str, #[case] script: &str) {
     let sentinel = "sentinel resolve-hostnames yes\n  sentinel announce-hostnames no\n  sentinel monitor m redis-0.redis 6379 2";
     let yaml = set(&format!("sentinel.conf: |\n  {sentinel}\ncontainer: {{args: {args}}}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let finding = findings(&before).into_iter().find(|finding| finding.id == "sentinel-knows-redis-twice");
-    let edited = Edit::apply(&yaml, &repair(&before, &finding.expect("a warning")).expect("a repair")).expect("edits that fit");
+    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding.expect("a warning")).expect("a repair"))
+        .expect("edits that fit");
     let after = ManifestSet::parse(&edited, "example.yaml").expect("a set");
-    let scripts = after.objects[0].str_at("/spec/template/spec/containers/0/args/2");
+    let field = |field: &str| after.objects[0].str_at(&format!("/spec/template/spec/containers/0/{field}/2"));
+    let scripts = field("command").or_else(|| field("args"));
     assert!(scripts.is_some_and(|text| text.ends_with(script)) && edited.contains("announce-hostnames yes"), "{edited}");
     assert!(Roles::of(&after).redis[0].server.config.setting("replica-announce-ip").is_some(), "{edited}");
 }

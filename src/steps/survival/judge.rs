@@ -119,6 +119,7 @@ impl World {
             details: Details {
                 in_flight: checked.in_flight,
                 failovers: checked.failovers,
+                faults_left_out: observation.faults_left_out.clone().filter(|_| observation.skipped.is_none()),
                 recovered: checked.recovered,
                 rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
                 restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
@@ -196,6 +197,7 @@ fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
     if let Some(Refusal { key, place, reason }) = refused.iter().find(is_missed) {
         error.evidence.insert(0, std::mem::replace(&mut error.text, format!("The API server refuses {key}: {reason}")));
         error.place = Some(place.clone());
+        rules::blame_refusal(error);
     }
     let is_in_file = |remark: &str| error.place.as_ref().is_some_and(|place| remark.contains(&format!("{}:", place.file.display())));
     let is_twice = |remark: &str| remark.contains(" is defined again at ") || remark.contains(" is given twice: ");

@@ -11,7 +11,7 @@ use crate::{
     evidence::Evidence,
     manifest::Object,
     steps::{Failure, Step, World},
-    survival::{self, Event, run::Run},
+    survival::{self, Event, events::Inject, run::Run},
     traffic::{Comparison, Ledger, Observation, json_lines},
     verdict::survival::Survival,
 };
@@ -71,12 +71,16 @@ impl World {
     }
 
     pub(super) async fn inject_event(&mut self, event: Event) -> Step {
+        self.inject_faults(event, event.spec().inject).await
+    }
+
+    async fn inject_faults(&mut self, event: Event, faults: Inject) -> Step {
         let run = self.recovered_run().await?;
         if event.changes_manifests() {
             self.prepare_upgrade(&run).await?;
         }
         self.age_writes(&run).await?;
-        run.inject(event, self.stage.case.event().is_some()).await?;
+        run.inject(event, faults, self.stage.case.event().is_some()).await?;
         let run = self.follow(run);
         self.record_faults(&run);
         self.engine.is_after_event = true;
@@ -109,6 +113,14 @@ async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
 async fn it_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
     if world.engine.impossible.is_some() { Ok(()) } else { world.inject_event(event).await }
+}
+
+/// Injects only the last fault of an event that has several, so that it meets the pods of the first start: of `failover`, the freeze.
+#[when(expr = "the last fault of {string} happens to it")]
+async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
+    let event: Event = event.parse().map_err(Failure::broken)?;
+    let fault = event.traits().last_fault.unwrap_or(event.spec().inject);
+    if world.engine.impossible.is_some() { Ok(()) } else { world.inject_faults(event, fault).await }
 }
 
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data. After an event, Redis must also recover.

@@ -12,7 +12,7 @@ use super::{
     observation::{Fault, Observation, Shard, Upgrade},
     persistence::Storage,
     result::{Checked, Failover, Fate, Severity, Symptom, SymptomKind},
-    view::{Problem, ProblemKind, Topology, View},
+    view::{Member, Problem, ProblemKind, Topology, View},
 };
 use std::{collections::BTreeMap, ops::Range};
 
@@ -51,7 +51,9 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         checked.failovers = (0..observation.faults.len()).filter_map(|fault| observation.failover(fault)).collect();
     }
     if let Some(reason) = &observation.stuck_rollout {
-        checked.report(SymptomKind::StuckRollout, false, format!("the rollout of {} does not finish: {reason}", observation.workload));
+        // An upgrade is judged by its data, and the user's cluster may have a node for the new pod.
+        let is_error = !observation.is_upgrade() && observation.skipped.is_none();
+        checked.report(SymptomKind::StuckRollout, is_error, format!("the rollout of {} does not finish: {reason}", observation.workload));
     }
     if let Some(upgrade) = &observation.upgrade {
         checked.upgrade(upgrade);
@@ -116,9 +118,9 @@ impl Checked {
             self.symptoms.push(Symptom { kind: SymptomKind::Unhealthy(problem.clone()), severity, text: problem.text.clone() });
         }
         // A sidecar that crashes keeps its pod out of every Service.
-        for member in
-            before.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && before.problems.is_empty())
-        {
+        let is_down =
+            |member: &Member| before.problems.iter().any(|problem| problem.kind == ProblemKind::Crash && problem.pod == member.pod);
+        for member in before.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && !is_down(member)) {
             if let Some(crash) = observation.crashes.iter().find(|crash| crash.pod == member.pod) {
                 self.report(SymptomKind::Unhealthy(Problem::of(ProblemKind::Crash, member, crash.text.clone())), true, crash.text.clone());
             }

@@ -97,7 +97,7 @@ impl Observation {
                 let demotion_ms = if event.spec().destroys == Destroys::Nothing { 0 } else { DEMOTION_MS };
                 Some(allow("min-replicas-max-lag", number("min-replicas-max-lag", 10) * 1000 + 2 * LAG_MS + demotion_ms, false))
             }
-            (true, true) => Some(allow("asynchronous replication", u64::MAX, true)),
+            (true, true) => Some(allow("a split brain without min-replicas-to-write", u64::MAX, true)),
             (true, false) => Some(allow("asynchronous replication", LAG_MS, false)),
             (false, true) => Some(allow("the overlap of two pods", LAG_MS, true)),
             (false, false) if event.spec().graceful => None,

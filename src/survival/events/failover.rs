@@ -18,7 +18,7 @@ pub(super) const SPEC: Spec = Spec {
     name: "failover",
     help: "The master crashes and stays away until a replica takes over, twice; then a master freezes and resumes. A replica may be deleted between the crashes.",
     compose: Some("failover"),
-    traits: Traits { master: Some(Master::Down), ..Traits::NONE },
+    traits: Traits { master: Some(Master::Down), last_fault: Some(|run| Box::pin(freeze_master(run))), ..Traits::NONE },
     needs: Needs::Replicas,
     destroys: Destroys::Pod,
     graceful: false,
@@ -27,13 +27,19 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
+    let leave_out = |faults: &str| run.observation.borrow_mut().faults_left_out = Some(faults.into());
     if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run).await? {
-        return Ok(());
-    }
+        leave_out("the second crash and the freeze after it");
     // The second crash shows what the first one left behind, such as dead Sentinels that still count.
-    if !crash_master(run).await? || !run.recover(0).await? {
-        return Ok(());
+    } else if !crash_master(run).await? || !run.recover(0).await? {
+        leave_out("the freeze after the second crash");
+    } else {
+        freeze_master(run).await?;
     }
+    Ok(())
+}
+
+async fn freeze_master(run: &Run) -> Result {
     let master = run.master();
     run.inject_fault(FaultKind::Freeze, std::slice::from_ref(&master)).await?;
     if run.await_election(&master).await? {

@@ -81,8 +81,10 @@ pub(crate) struct Spec {
     /// It stops or cordons nodes, so it needs the cluster for itself.
     pub(crate) disruptive: bool,
     /// Injects the fault, with proof that it happened, and heals what does not heal by itself.
-    pub(super) inject: for<'r> fn(&'r Run) -> LocalBoxFuture<'r, super::Result>,
+    pub(crate) inject: Inject,
 }
+
+pub(crate) type Inject = for<'r> fn(&'r Run) -> LocalBoxFuture<'r, super::Result>;
 
 /// Properties that few events have.
 pub(crate) struct Traits {
@@ -93,13 +95,22 @@ pub(crate) struct Traits {
     pub(crate) master: Option<Master>,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) fills: Option<Fills>,
+    /// The last of several faults by itself. The earlier ones replace pods, and may heal what only a pod of the first start has.
+    pub(crate) last_fault: Option<Inject>,
     /// The settings that decide the result. `gate` runs an event on request if a change touches them.
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
 
 impl Traits {
-    const NONE: Self =
-        Self { alias: None, compose_without_volume: None, master: None, replacement: None, fills: None, decided_by: |_, _| Value::Null };
+    const NONE: Self = Self {
+        alias: None,
+        compose_without_volume: None,
+        master: None,
+        replacement: None,
+        fills: None,
+        last_fault: None,
+        decided_by: |_, _| Value::Null,
+    };
 }
 
 /// How an event keeps the master away, so that a replica should take over.

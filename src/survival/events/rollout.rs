@@ -38,8 +38,10 @@ async fn inject(run: &Run) -> Result {
         return Ok(());
     }
     if let Some(stuck) = run.await_rollout(&old, is_own).await? {
-        if stuck.all_serve {
-            run.skip("the rollout does not finish, and the old pods keep serving".into());
+        if stuck.all_serve && stuck.lacks_node {
+            run.skip("no node can take the new pod, and the old pods keep serving".into());
+        } else if stuck.all_serve {
+            run.observation.borrow_mut().old_pods_serve = true;
         }
         run.observation.borrow_mut().stuck_rollout = Some(stuck.reason);
     }

@@ -171,7 +171,7 @@ impl Run {
     }
 
     /// Injects the event while clients write, and undoes what an administrator would have to undo.
-    pub(crate) async fn inject(&self, event: Event, tries_connections: bool) -> Result {
+    pub(crate) async fn inject(&self, event: Event, faults: super::events::Inject, tries_connections: bool) -> Result {
         self.observation.borrow_mut().set_event(event);
         if let Some(reason) = self.obstacle_to(event) {
             self.skip(reason);
@@ -182,7 +182,7 @@ impl Run {
         if tries_connections && !event.changes_manifests() {
             Box::pin(self.try_connections()).await?;
         }
-        (event.spec().inject)(self).await
+        faults(self).await
     }
 
     fn obstacle_to(&self, event: Event) -> Option<String> {
@@ -218,7 +218,11 @@ impl Run {
     pub(crate) async fn finish(&self) -> Result<Comparison> {
         let mut lost = Comparison::default();
         if self.has_faults() && self.observation.borrow().skipped.is_none() {
-            self.await_recovery().await?;
+            if self.observation.borrow().old_pods_serve {
+                self.observation.borrow_mut().after = Some(Settling { view: self.view(), problems: Vec::new(), waited_ms: 0 });
+            } else {
+                self.await_recovery().await?;
+            }
             let earlier;
             (earlier, lost) = self.read_back().await?;
             lost.add(&earlier);

@@ -2,7 +2,10 @@
 
 use super::Run;
 use crate::{
-    survival::{Result, view::Member},
+    survival::{
+        Result,
+        view::{Member, State},
+    },
     wait::Poll,
 };
 
@@ -11,6 +14,8 @@ pub(in crate::survival) struct Stuck {
     pub(in crate::survival) reason: String,
     /// No old pod was stopped.
     pub(in crate::survival) all_serve: bool,
+    /// No node of this cluster can take the new pod.
+    pub(in crate::survival) lacks_node: bool,
 }
 
 impl Run {
@@ -41,7 +46,11 @@ impl Run {
                     return Ok(self.awaiting(format!("the rollout to replace {} more pods ({started} new)", left.len()), until));
                 }
             };
-            Ok(Poll::Ready(Some(Stuck { reason, all_serve })))
+            Ok(Poll::Ready(Some(Stuck {
+                reason,
+                all_serve,
+                lacks_node: new.iter().any(|member| matches!(member.state, State::Unschedulable(_))),
+            })))
         })
         .await
     }

@@ -40,7 +40,7 @@ pub(super) enum Wanted {
     /// A directory of the pod's own.
     Empty { memory: bool },
     /// A directory of the node or of a disk, made with this mode where it is missing.
-    Kept { name: String, mode: u32, group: bool, read_only: bool },
+    Kept { name: String, mode: u32, group: bool, read_only: bool, is_ext4: bool },
 }
 
 /// What the pod's volumes must be, by name; the error is the kubelet's reason to wait, with the volume's name.
@@ -64,7 +64,7 @@ fn one(store: &Store, cluster: &str, pod: &Value, volume: &Value) -> Result<Want
         if !matches!(kind, "" | "Directory" | "DirectoryOrCreate") {
             return Err(format!("hostPath type check failed: {path} is not a {}", kind.trim_end_matches("OrCreate").to_lowercase()));
         }
-        return Ok(Wanted::Kept { name: on_node(cluster, node, path), mode: 0o755, group: false, read_only: false });
+        return Ok(Wanted::Kept { name: on_node(cluster, node, path), mode: 0o755, group: false, read_only: false, is_ext4: false });
     }
     let Some(claim) = pods::claim_name(pod, volume) else {
         return Ok(Wanted::Empty { memory: volume["emptyDir"]["medium"] == "Memory" });
@@ -126,7 +126,9 @@ fn source(cluster: &str, node: &str, volume: &Value, read_only: bool) -> Result<
     let spec = &volume["spec"];
     if text(spec, "/csi/driver") == DISK {
         let mode = u32::from_str_radix(text(spec, "/csi/volumeAttributes/mode"), 8).unwrap_or(0o755);
-        return Ok(Wanted::Kept { name: format!("{cluster}/disks/{}", text(spec, "/csi/volumeHandle")), mode, group: true, read_only });
+        let name = format!("{cluster}/disks/{}", text(spec, "/csi/volumeHandle"));
+        // Network storage is open to everybody, and is no file system of its own.
+        return Ok(Wanted::Kept { name, mode, group: true, read_only, is_ext4: mode != 0o777 });
     }
     let (path, group) = match (spec.get("hostPath"), spec.get("local")) {
         (Some(host), _) if !host.is_null() => (text(host, "/path"), false),
@@ -135,7 +137,7 @@ fn source(cluster: &str, node: &str, volume: &Value, read_only: bool) -> Result<
     };
     // The provisioner made it when it made the volume, writable for everybody.
     let provisioned = has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
-    Ok(Wanted::Kept { name: on_node(cluster, node, path), mode: if provisioned { 0o777 } else { 0o755 }, group, read_only })
+    Ok(Wanted::Kept { name: on_node(cluster, node, path), mode: if provisioned { 0o777 } else { 0o755 }, group, read_only, is_ext4: false })
 }
 
 /// A path of a node, which is a directory of its own here.
@@ -167,8 +169,11 @@ pub(super) fn make(
                 give(&path, group)?;
                 Volume { path, read_only: false }
             }
-            Wanted::Kept { name: directory, mode, group: takes_group, read_only } => {
+            Wanted::Kept { name: directory, mode, group: takes_group, read_only, is_ext4 } => {
                 let path = writable(directory, *mode)?;
+                if *is_ext4 {
+                    storage::directory(&format!("{directory}/lost+found"), 0o700)?;
+                }
                 if *takes_group {
                     give(&path, group)?;
                 }

@@ -1,0 +1,219 @@
+//! Judges a repair by the rendered objects before and after it: nothing is weakened, and nothing else changes.
+
+#[cfg(test)]
+mod tests;
+
+use crate::manifest::{
+    Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+    roles::{Redis, Server},
+};
+use std::collections::BTreeSet;
+
+/// Settings that decide who may log in.
+const LOGIN: [&str; 7] = ["requirepass", "user", "aclfile", "tls-port", "tls-auth-clients", "protected-mode", "bind"];
+/// The kinds that a repair may add.
+const ADDED: [&str; 1] = ["PersistentVolumeClaim"];
+
+/// What is to be said of a repair that passes.
+#[derive(Debug, Default)]
+pub(super) struct Passed {
+    /// The workloads that it may change.
+    pub(super) workloads: BTreeSet<String>,
+    /// How it can harm data that a run does not have.
+    pub(super) risks: Vec<String>,
+    /// What to do once before its rollout.
+    pub(super) preparations: Vec<String>,
+}
+
+/// One side of the change.
+struct Side<'s> {
+    set: &'s Index<'s>,
+    roles: Roles,
+}
+
+/// Judges a change that was made for a finding about `subject`.
+///
+/// # Errors
+/// Why it must be dropped.
+pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) -> Result<Passed, String> {
+    let after = with_old_names(before, after);
+    let indices = [Index::of(before), Index::of(&after)];
+    let [old, new] = indices.each_ref().map(|set| Side { set, roles: Roles::of_index(set) });
+    let own = old.deployment_of(subject);
+    let mut passed = Passed { workloads: own.iter().map(|server| server.id.workload.to_string()).collect(), ..Passed::default() };
+    for difference in before.differences(&after) {
+        let (key, is_whole) = (&difference.key, difference.pointer.is_empty());
+        // A chart restarts its pods by a checksum of their config.
+        let is_checksum = difference.pointer.contains("/annotations/checksum");
+        let is_allowed = match (key.kind.as_str(), difference.before.is_some()) {
+            ("Secret", true) => difference.pointer.rsplit_once('.').is_some_and(|(_, extension)| ["conf", "sh"].contains(&extension)),
+            ("NetworkPolicy" | "Secret", _) => false,
+            (kind, false) if is_whole => ADDED.contains(&kind),
+            (_, true) if is_whole => false,
+            // Its readers are compared below.
+            ("ConfigMap", _) => true,
+            _ => is_checksum || key.to_string() == subject || old.belongs_to(&own, key),
+        };
+        if !is_allowed {
+            return Err(format!("it would change {key}"));
+        }
+    }
+    for container in before.workloads().flat_map(|workload| workload.containers()) {
+        let key = container.workload.object.key();
+        let is_own = own.iter().any(|server| server.id.workload == key && (container.init || server.id.pointer == container.pointer))
+            || key.kind == "Job" && key.to_string() == subject;
+        let twin = new
+            .set
+            .get(&key)
+            .and_then(Workload::of)
+            .and_then(|workload| workload.containers().find(|twin| twin.name() == container.name()));
+        if !is_own && twin.is_none_or(|twin| old.input(&container) != new.input(&twin)) {
+            return Err(format!("it would change container {} of {key}", container.name()));
+        }
+    }
+    for server in old.roles.servers() {
+        let twin =
+            new.roles.servers().find(|twin| is_same(twin, server)).ok_or_else(|| format!("{} would run no server", server.id.workload))?;
+        old.weakened(server, &new, twin).map_or(Ok(()), |what| Err(format!("it would weaken {what} of {}", server.id.workload)))?;
+    }
+    for redis in &old.roles.redis {
+        let Some(twin) = new.redis(&redis.server) else { continue };
+        passed.risks.extend(memory_risk(&old, redis, twin));
+        passed
+            .preparations
+            .extend(old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload)).and_then(strategy_patch));
+    }
+    Ok(passed)
+}
+
+fn is_same(one: &Server, other: &Server) -> bool {
+    (&one.id.workload, &one.id.name) == (&other.id.workload, &other.id.name)
+}
+
+/// Kustomize names a generated ConfigMap by a hash of its content. This gives each its old name.
+fn with_old_names(before: &ManifestSet, after: &ManifestSet) -> ManifestSet {
+    let stem = |object: &Object| object.name().rsplit_once('-').filter(|(_, hash)| hash.len() == 10).map(|(stem, _)| stem.to_owned());
+    let mut renamed = after.clone();
+    for new in after.of_kind("ConfigMap").filter(|new| stem(new).is_some() && before.get(&new.key()).is_none()) {
+        let Some(old) = before.of_kind("ConfigMap").find(|old| stem(old) == stem(new) && after.get(&old.key()).is_none()) else { continue };
+        let mut open: Vec<_> = renamed.objects.iter_mut().map(|object| &mut object.json).collect();
+        while let Some(value) = open.pop() {
+            match value {
+                serde_json::Value::String(name) if name == new.name() => old.name().clone_into(name),
+                serde_json::Value::Array(items) => open.extend(items),
+                serde_json::Value::Object(fields) => open.extend(fields.values_mut()),
+                _ => {}
+            }
+        }
+    }
+    renamed
+}
+
+impl Side<'_> {
+    fn redis(&self, server: &Server) -> Option<&Redis> {
+        self.roles.redis.iter().find(|redis| is_same(&redis.server, server))
+    }
+
+    /// The servers of the subject, or behind it, with those that replicate or watch them. All, if the subject is none of these.
+    fn deployment_of(&self, subject: &str) -> Vec<&Server> {
+        let is_subject = |server: &&Server| {
+            server.id.workload.to_string() == subject || server.services.iter().any(|service| service.key.to_string() == subject)
+        };
+        let Some(first) = self.roles.servers().find(is_subject) else { return self.roles.servers().collect() };
+        let is_near = |server: &&Server| server.id.workload.namespace == first.id.workload.namespace;
+        let follows = |server: &Server| self.redis(server).is_none_or(|redis| redis.replicates);
+        let is_linked = self.roles.servers().filter(is_near).any(follows);
+        self.roles.servers().filter(|server| is_subject(server) || is_linked && is_near(server)).collect()
+    }
+
+    /// Whether the object is a workload, a Service or a claim of these servers.
+    fn belongs_to(&self, servers: &[&Server], key: &ObjectKey) -> bool {
+        servers.iter().any(|server| {
+            let is_claim =
+                |redis: &Redis| matches!(&redis.data.volume, crate::manifest::roles::Volume::Claim { name, .. } if *name == key.name);
+            server.id.workload == *key
+                || server.services.iter().any(|service| service.key == *key)
+                || key.kind == "PersistentVolumeClaim" && self.redis(server).is_some_and(is_claim)
+        })
+    }
+
+    /// All that decides what a container does. Of its mounted files only those count that it reads as a server, if it is one.
+    fn input(&self, container: &Container<'_>) -> String {
+        let server = self
+            .roles
+            .servers()
+            .find(|server| server.id.workload == container.workload.object.key() && server.id.pointer == container.pointer);
+        let settings = server.map(|server| server.config.names().map(|name| (name, values(server, name))).collect::<Vec<_>>());
+        let is_read = |path: &String| {
+            server.is_none() && (container.json["command"].to_string() + &container.json["args"].to_string()).contains(path)
+        };
+        let files: Vec<String> =
+            self.set.mounted_files(container).into_iter().filter(|file| is_read(&file.path)).map(|file| file.content).collect();
+        format!("{}{settings:?}{files:?}", container.json)
+    }
+
+    fn container(&self, server: &Server) -> Option<Container<'_>> {
+        Workload::of(self.set.get(&server.id.workload)?)?.containers().find(|container| container.pointer == server.id.pointer)
+    }
+
+    /// Whether the server starts through its image's entry point, which gives up root and loads modules.
+    fn uses_entry_point(&self, server: &Server) -> bool {
+        self.container(server).is_some_and(|container| {
+            container.json["command"].is_null() || container.json["command"].to_string().contains("docker-entrypoint.sh")
+        })
+    }
+
+    fn weakened(&self, server: &Server, new: &Side<'_>, twin: &Server) -> Option<&'static str> {
+        let persists = |redis: &Redis| {
+            let config = &redis.server.config;
+            let fsync = ["no", "everysec", "always"].iter().position(|level| *level == config.value("appendfsync").unwrap_or("everysec"));
+            [
+                config.is_on("appendonly", false),
+                !config.saves().is_empty(),
+                redis.data.volume.outlives_the_pod(),
+                fsync > Some(0),
+                fsync > Some(1),
+            ]
+        };
+        let is_less = |(old, new): (&Redis, &Redis)| persists(old).into_iter().zip(persists(new)).any(|(old, new)| old && !new);
+        let redis = self.redis(server).zip(new.redis(twin));
+        let is_changed = |name: &&str| !values(server, name).is_empty() && values(server, name) != values(twin, name);
+        let context = |side: &Side<'_>, server| side.container(server).map(|container| container.json["securityContext"].clone());
+        [
+            ("the login", LOGIN.iter().any(is_changed) || redis.is_some_and(|(old, new)| old.password.is_some() && new.password.is_none())),
+            ("TLS", server.tls.is_some() && server.port != twin.port),
+            ("the persistence", redis.is_some_and(is_less)),
+            ("the replication", twin.replicas < server.replicas),
+            ("the privileges", self.uses_entry_point(server) && !new.uses_entry_point(twin) || context(self, server) != context(new, twin)),
+        ]
+        .into_iter()
+        .find_map(|(what, is_weaker)| is_weaker.then_some(what))
+    }
+}
+
+fn values<'s>(server: &'s Server, name: &str) -> Vec<&'s Vec<String>> {
+    server.config.settings(name).iter().map(|setting| &setting.values).collect()
+}
+
+/// Redis may hold more today than the new `maxmemory` allows.
+fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
+    let (maxmemory, most) = (new.maxmemory()??, old.maxmemory()?.or_else(|| old.memory_limit(side.set)));
+    most.is_none_or(|most| maxmemory < most).then(|| {
+        format!(
+            "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses writes or evicts keys.",
+            maxmemory >> 20
+        )
+    })
+}
+
+fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {
+    let recreates = |object: &Object| object.str_at("/spec/strategy/type") == Some("Recreate");
+    let patch = r#"'[{"op":"replace","path":"/spec/strategy","value":{"type":"Recreate"}}]'"#;
+    (!recreates(old) && recreates(new)).then(|| {
+        format!(
+            "Server-side apply, as in Flux, refuses `Recreate` while the live Deployment has its default `rollingUpdate`. Run once: \
+            kubectl patch deployment {} --type json -p {patch}",
+            old.name()
+        )
+    })
+}

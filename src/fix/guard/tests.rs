@@ -1,0 +1,95 @@
+//! Whatever else a change does, one harmful part is enough to drop it.
+
+use super::*;
+use crate::manifest::pointer;
+use proptest::{prelude::*, sample::subsequence};
+use serde_json::{Value, json};
+
+const SUBJECT: &str = "Deployment default/redis";
+const SET: &str = "
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: redis}
+spec:
+  replicas: 2
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:8
+        args: [--requirepass, example, --appendonly, 'yes', --maxmemory, 64mb, --tls-port, '6380', --port, '0', --loglevel, notice]
+        volumeMounts: [{name: data, mountPath: /data}]
+      - {name: backup, image: busybox, volumeMounts: [{name: data, mountPath: /data}]}
+      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: other, annotations: {checksum/config: old}}
+spec:
+  containers: [{name: redis, image: redis, args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]
+  volumes: [{name: conf, configMap: {name: conf}}]
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {redis.conf: maxmemory 1gb}}
+---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
+";
+
+/// The index of an object, a pointer in which `REDIS` is the container under repair, and its new value.
+type Change = (usize, &'static str, Value);
+
+fn harmless() -> Vec<Change> {
+    vec![
+        (0, "REDIS/args/11", "warning".into()),
+        (0, "REDIS/args/5", "128mb".into()),
+        (0, "REDIS/command", json!(["sh", "-c", "exec docker-entrypoint.sh \"$@\"", "sh"])),
+        (0, "/spec/replicas", 3.into()),
+        (0, "/spec/template/spec/securityContext/fsGroup", 999.into()),
+        (1, "/metadata/annotations/checksum~1config", "new".into()),
+    ]
+}
+
+fn harmful() -> Vec<(Change, &'static str)> {
+    vec![
+        ((0, "REDIS/args/1", "".into()), "the login"),
+        ((0, "REDIS/args/7", "0".into()), "the login"),
+        ((0, "REDIS/args/9", "6379".into()), "TLS"),
+        ((0, "REDIS/args/3", "no".into()), "the persistence"),
+        ((0, "/spec/template/spec/volumes/0", json!({"name": "data", "emptyDir": {}})), "the persistence"),
+        ((0, "/spec/replicas", 1.into()), "the replication"),
+        ((0, "REDIS/command", json!(["redis-server"])), "the privileges"),
+        ((0, "/spec/template/spec/containers/1/volumeMounts/0/mountPath", "/other".into()), "container backup"),
+        ((1, "/spec/restartPolicy", "Never".into()), "Pod default/other"),
+        ((2, "/data/redis.conf", "maxmemory 2gb".into()), "Pod default/other"),
+        ((3, "/spec/ingress", json!([{}])), "NetworkPolicy"),
+    ]
+}
+
+fn judged(changes: impl IntoIterator<Item = Change>) -> Result<Passed, String> {
+    let before = ManifestSet::parse(SET, "a.yaml").expect("a set");
+    let mut after = before.clone();
+    for (index, at, value) in changes {
+        pointer::set(&mut after.objects[index].json, &at.replace("REDIS", "/spec/template/spec/containers/0"), value);
+    }
+    judge(&before, &after, SUBJECT)
+}
+
+proptest! {
+    #![proptest_config(crate::seeded(128))]
+
+    #[test]
+    fn a_change_passes_until_one_part_of_it_does_harm(
+        changes in subsequence(harmless(), 0..=6),
+        (harm, reason) in prop::sample::select(harmful()),
+    ) {
+        prop_assert_eq!(judged(changes.clone()).map(|passed| passed.risks), Ok(Vec::new()));
+        let dropped = judged(changes.into_iter().chain([harm])).err().unwrap_or_default();
+        prop_assert!(dropped.contains(reason), "{}", dropped);
+    }
+}
+
+#[test]
+fn a_lower_maxmemory_is_a_risk_and_recreate_needs_a_patch() {
+    let passed = judged([(0, "REDIS/args/5", "32mb".into()), (0, "/spec/strategy/type", "Recreate".into())]).expect("it passes");
+    assert!(passed.risks[0].contains("below 32 MiB") && passed.preparations[0].contains("kubectl patch deployment redis"), "{passed:?}");
+}

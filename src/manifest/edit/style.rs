@@ -1,0 +1,84 @@
+//! Writes values as YAML, indented as the rest of their file.
+
+use super::syntax::Node;
+use crate::manifest::scalar;
+use serde_json::Value;
+
+/// How much further than its key a nested map, and the dash of a nested list, is indented.
+#[derive(Clone, Copy)]
+pub(super) struct Style {
+    map: usize,
+    list: usize,
+}
+
+impl Style {
+    pub(super) fn of(text: &str, documents: &[Node]) -> Self {
+        let map = first(documents, &|node, key| (!node.is_list).then(|| node.indent().saturating_sub(key)));
+        let list = first(documents, &|node, key| Some(node.dash(text).filter(|_| node.is_list)?.saturating_sub(key)));
+        Self { map: map.unwrap_or(2).max(1), list: list.unwrap_or(2) }
+    }
+
+    /// The fields of a map, each on a new line.
+    pub(super) fn fields(self, map: &Value, indent: usize) -> String {
+        let field = |(key, value): (&String, &Value)| format!("\n{:indent$}{key}:{}", "", self.after_key(value, indent));
+        map.as_object().into_iter().flatten().map(field).collect()
+    }
+
+    /// What follows the colon of a key with this indentation.
+    pub(super) fn after_key(self, value: &Value, indent: usize) -> String {
+        let dash = indent + self.list;
+        match value {
+            Value::Null => String::new(),
+            Value::Object(fields) if !fields.is_empty() => self.fields(value, indent + self.map),
+            Value::Array(items) if !items.is_empty() => {
+                items.iter().map(|item| format!("\n{:dash$}- {}", "", self.entry(item, dash + 2))).collect()
+            }
+            _ => format!(" {}", self.entry(value, indent + self.map)),
+        }
+    }
+
+    /// What follows the dash of a list entry whose text has this indentation.
+    pub(super) fn entry(self, value: &Value, indent: usize) -> String {
+        match value {
+            Value::Object(fields) if !fields.is_empty() => self.fields(value, indent).trim_start().to_owned(),
+            Value::String(text) if is_script(text) => text.lines().fold("|".into(), |block, line| format!("{block}\n{:indent$}{line}", "")),
+            _ => flow(value),
+        }
+    }
+}
+
+/// The first answer for a block map or list below a key, given that key's indentation.
+fn first(nodes: &[Node], answer: &dyn Fn(&Node, usize) -> Option<usize>) -> Option<usize> {
+    let own = |node: &Node| answer(node, node.key.filter(|_| !node.is_flow && !node.children.is_empty())?.1);
+    nodes.iter().find_map(|node| own(node).or_else(|| first(&node.children, answer)))
+}
+
+/// Whether a literal block scalar holds the text unchanged.
+fn is_script(text: &str) -> bool {
+    text.ends_with('\n') && !text.starts_with(' ') && text.lines().all(|line| !line.trim().is_empty() && !line.contains(char::is_control))
+}
+
+pub(super) fn has_script(value: &Value) -> bool {
+    match value {
+        Value::String(text) => is_script(text),
+        Value::Array(items) => items.iter().any(has_script),
+        Value::Object(fields) => fields.values().any(has_script),
+        _ => false,
+    }
+}
+
+pub(super) fn flow(value: &Value) -> String {
+    let joined = |parts: Vec<String>| parts.join(", ");
+    match value {
+        Value::String(text) => {
+            let word = text.replacen(":/", "/", 1);
+            let is_plain = text.len() > 1
+                && !text.starts_with(':')
+                && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
+            if is_plain && scalar::resolve(text).as_ref() == Some(value) { text.clone() } else { value.to_string() }
+        }
+        Value::Array(items) => format!("[{}]", joined(items.iter().map(flow).collect())),
+        Value::Object(fields) => format!("{{{}}}", joined(fields.iter().map(|(key, value)| format!("{key}: {}", flow(value))).collect())),
+        _ => value.to_string(),
+    }
+}

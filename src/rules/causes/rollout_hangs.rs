@@ -1,0 +1,19 @@
+//! A rollout does not finish.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::result::SymptomKind,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "rollout-hangs",
+    explanation: "A rolling update goes on only when the new pod is ready. If that needs the old pod to be gone, no change ever reaches Redis.",
+    fix: "Let the new pod become ready while the old one runs, or end the old one first: `Recreate` for a Deployment.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let reason = context.observation.stuck_rollout.as_ref().filter(|_| context.symptom.kind == SymptomKind::StuckRollout)?;
+    Some(context.explain(reason).at(context.field("readinessProbe")))
+}

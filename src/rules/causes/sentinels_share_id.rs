@@ -1,0 +1,50 @@
+//! Several Sentinels have one id.
+
+use crate::{
+    manifest::{Edit, Place, roles::Server},
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    survival::view::ProblemKind,
+    verdict::finding::Finding,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "sentinels-share-id",
+    explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the same id never meet, so they have no quorum.",
+    fix: "Remove `sentinel myid` from the file that they share, or derive it from the pod's name.",
+    confirm,
+    check,
+    example: Some([
+        "sentinel.conf: |\n  sentinel myid 0123456789abcdef0123456789abcdef01234567\n  sentinel monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 6379 2",
+    ]),
+    repair: Some(repair),
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let member = context.member().filter(|_| context.is(&[ProblemKind::SentinelWithoutPeers]))?;
+    let line = context.logs().rev().find_map(|log| logs::find(log, &["Sentinel ID is"]))?;
+    context.observation.logs.iter().filter(|log| log.pod != member.pod).find_map(|log| logs::find(log, &[logs::message(line)]))?;
+    let place = context.facts.mention(context.server(), &["myid"]);
+    Some(context.explain("the Sentinels have the same id, so they do not see each other").at(place).quote(line))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (server, place) = fixed_id(facts)?;
+    let why = "the Sentinels would not see each other: `sentinel myid` gives all the same id";
+    Some(Explanation::new(server, why).at(place).certain_if(true))
+}
+
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![Edit::Remove { place: fixed_id(facts)?.1 }])
+}
+
+/// Sentinels of one workload whose id is written out, and not replaced by a script.
+fn fixed_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
+    facts.sentinels().into_iter().map(|sentinel| &sentinel.server).filter(|server| server.replicas != Some(1)).find_map(|server| {
+        let setting = Facts::sentinel_setting(server, "myid")?;
+        let id = setting.values.get(1).filter(|id| id.len() == 40 && id.chars().all(|digit| digit.is_ascii_hexdigit()))?;
+        let mentions = facts.lines(server).into_iter().filter(|(line, _)| line.contains("myid") || line.contains(id));
+        (mentions.map(|(_, place)| place.line).all(|line| line == setting.place.line)).then(|| (server, setting.place.clone()))
+    })
+}
