@@ -30,7 +30,10 @@ impl Run {
                 return Ok(Poll::Ready(None));
             }
             let all_serve = left.iter().filter(|member| !member.terminating).count() == old.len();
-            let warnings = if all_serve && new.iter().any(|member| !member.answers()) { self.warnings().await? } else { Vec::new() };
+            // The warnings are newer than the view, which must already show the pod on its node.
+            let is_placed = new.iter().all(|member| member.state != State::Unscheduled);
+            let is_waiting = all_serve && is_placed && new.iter().any(|member| !member.answers());
+            let warnings = if is_waiting { self.warnings().await? } else { Vec::new() };
             let until = progress.advanced_ms + self.timeouts.start();
             let is_moving = left.iter().any(|member| member.terminating);
             let is_late = |member: &&&Member| progress.member_deadline(member, &self.timeouts) < view.at_ms;
