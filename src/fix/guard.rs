@@ -122,8 +122,16 @@ impl Side<'_> {
         let Some(first) = self.roles.servers().find(is_subject) else { return self.roles.servers().collect() };
         let is_near = |server: &&Server| server.id.workload.namespace == first.id.workload.namespace;
         let follows = |server: &Server| self.redis(server).is_none_or(|redis| redis.replicates);
-        let is_linked = self.roles.servers().filter(is_near).any(follows);
-        self.roles.servers().filter(|server| is_subject(server) || is_linked && is_near(server)).collect()
+        // A script may choose the master, so a follower that names no Redis of the set may belong to any.
+        let may_follow = |follower: &Server, master: &Server| {
+            follows(follower) && (follower.names_as_master(master) || !self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server)))
+        };
+        let (mut own, mut rest): (Vec<_>, Vec<_>) = self.roles.servers().filter(is_near).partition(is_subject);
+        let is_linked = |one: &Server, other: &Server| one.id.workload == other.id.workload || may_follow(one, other) || may_follow(other, one);
+        while let Some(next) = rest.iter().position(|server| own.iter().any(|known| is_linked(server, known))) {
+            own.push(rest.remove(next));
+        }
+        own
     }
 
     /// Whether the object is a workload, a Service or a claim of these servers.
@@ -144,9 +152,9 @@ impl Side<'_> {
             .servers()
             .find(|server| server.id.workload == container.workload.object.key() && server.id.pointer == container.pointer);
         let settings = server.map(|server| server.config.names().map(|name| (name, values(server, name))).collect::<Vec<_>>());
-        let is_read = |path: &String| {
-            server.is_none() && (container.json["command"].to_string() + &container.json["args"].to_string()).contains(path)
-        };
+        // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a file to read it.
+        let is_sidecar = self.roles.servers().any(|server| server.id.workload == container.workload.object.key());
+        let is_read = |path: &String| server.is_none() && (!is_sidecar || container.json.to_string().contains(path));
         let files: Vec<String> =
             self.set.mounted_files(container).into_iter().filter(|file| is_read(&file.path)).map(|file| file.content).collect();
         format!("{}{settings:?}{files:?}", container.json)
@@ -197,7 +205,7 @@ fn values<'s>(server: &'s Server, name: &str) -> Vec<&'s Vec<String>> {
 
 /// Redis may hold more today than the new `maxmemory` allows.
 fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
-    let (maxmemory, most) = (new.maxmemory()??, old.maxmemory()?.or_else(|| old.memory_limit(side.set)));
+    let (maxmemory, most) = (new.maxmemory()??, old.maxmemory().flatten().or_else(|| old.memory_limit(side.set)));
     most.is_none_or(|most| maxmemory < most).then(|| {
         format!(
             "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses writes or evicts keys.",

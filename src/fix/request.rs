@@ -21,6 +21,11 @@ pub(crate) struct Request<'a> {
 }
 
 impl Request<'_> {
+    /// Whether a change with these migration steps becomes part of the diff.
+    pub(super) fn applies(&self, migration: &[String]) -> bool {
+        migration.is_empty() || !self.write || self.with_unsafe
+    }
+
     /// `--event`, `--require`, and the config file's limits for these manifests, which do not cover a copy.
     pub(super) fn selection(&self, manifests: &[&Path]) -> Vec<String> {
         let is_selected = |name: &&String| {

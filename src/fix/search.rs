@@ -16,7 +16,7 @@ use crate::{
     problem::Problem,
     redact::Redactor,
     report::{Fixed, NotFixed, Tried},
-    rules,
+    rules::{self, push_new},
     verdict::{
         Ending, Exit, Reported,
         finding::{Basis, Fix as Advice},
@@ -162,10 +162,18 @@ impl Search<'_> {
         (self.request.progress)(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
         let mut unreadable = None;
         while let Err(error) = target.load(&self.copy(&progress.tree, "old")?).await? {
-            let Some(edited) = rules::repair_yaml(&error).and_then(|edits| progress.tree.edited(&self.here, &edits)) else { break };
+            let Some((edit, risk)) = rules::repair_yaml(&error) else { break };
+            let Some(edited) = progress.tree.edited(&self.here, &[edit]) else { break };
             let finding = rules::failed_start(error.place().file.display().to_string(), error.to_string(), Some(error.place()));
             let finding = Reported::new(finding, &target.arguments().pop().unwrap_or_default(), None);
-            progress.fixes.push(Tried { finding, migration: Vec::new(), preparations: Vec::new(), applied: true });
+            let migration = Vec::from_iter(risk.map(str::to_owned));
+            let applied = self.request.applies(&migration);
+            progress.fixes.push(Tried { finding, migration, preparations: Vec::new(), applied });
+            if !applied {
+                let trial = Trial::without_run(Exit::Violated, error.to_string());
+                progress.targets.push(Target { first: trial.clone(), trial, untested: Some(error.to_string()), ..target });
+                return Ok(());
+            }
             (progress.tree, target.untested) = (edited, None);
             unreadable.get_or_insert(error.to_string());
         }
@@ -222,7 +230,7 @@ impl Search<'_> {
         // A prediction falls silent with any edit that looks right.
         let verified = failure.finding.basis == Basis::Observed;
         failure.finding.fix = Some(Advice { text, verified, safe_for_existing_data: migration.is_empty(), kind: None });
-        let applied = migration.is_empty() || !self.request.write || self.request.with_unsafe;
+        let applied = self.request.applies(&migration);
         if applied {
             progress.tree = edited;
             trials.into_iter().for_each(|(reader, trial)| progress.targets[reader].trial = trial);
@@ -310,11 +318,5 @@ impl Search<'_> {
         let mut upgrade = vec!["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
         upgrade.extend((!target.candidate.with.is_empty()).then(|| "--from-supplied".into()));
         Trial::run(new, &[&self.options[..], &upgrade, &target.arguments()].concat()).await
-    }
-}
-
-fn push_new(steps: &mut Vec<String>, step: String) {
-    if !steps.contains(&step) {
-        steps.push(step);
     }
 }

@@ -1,13 +1,14 @@
 //! Runs `verify` on a copy, and judges whether a change helped and whether its rollout is safe.
 
 use crate::{
+    manifest::applications::Origin,
     problem::Problem,
     selection::child_report::Report,
     verdict::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
         finding::{Basis, Finding, Severity},
-        survival::Event,
+        survival::{Details, Event},
     },
 };
 use anyhow::Context as _;
@@ -122,8 +123,10 @@ impl Trial {
         let mut results = self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
         // An upgrade that was not tried shows nothing.
         let has_results = self.verdict.events().next().is_some() || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
+        // An inferred use may be wrong.
+        let may_lose = |details: &Details| details.may_lose_data && details.purpose.as_ref().is_some_and(|known| known.origin == Origin::Stated);
         let keeps_data =
-            results.all(|(_, result)| result.acknowledged > 0 && (!result.loses() || result.details.may_lose_data) && !result.stays_down());
+            results.all(|(_, result)| result.acknowledged > 0 && (!result.loses() || may_lose(&result.details)) && !result.stays_down());
         if has_results && keeps_data && !self.has("update-refused") {
             return Vec::new();
         }

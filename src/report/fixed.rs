@@ -83,7 +83,7 @@ fn text(fixed: &Fixed, style: &Style) -> String {
     }
     let files = match (&fixed.written[..], fixed.diff.is_empty()) {
         _ if fixed.results[1].1.exit == Exit::Interrupted => "No file was changed.".into(),
-        (_, true) if fixed.unfixed.is_empty() => "No finding calls for a change.".into(),
+        (_, true) if fixed.unfixed.is_empty() && fixed.fixes.is_empty() => "No finding calls for a change.".into(),
         (_, true) => "No file was changed.".into(),
         ([], false) => "No file was changed; add --write.".into(),
         (written, false) => format!("Wrote {}.", plural(written.len(), "file")),

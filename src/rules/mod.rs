@@ -196,7 +196,7 @@ fn add(findings: &mut Vec<Finding>, new: Finding) -> usize {
     index
 }
 
-fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+pub(crate) fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }

@@ -73,15 +73,16 @@ fn accepted(object: &Object, refusal: &Refusal) -> Option<Value> {
     text.parse::<i64>().ok().map(Into::into).or_else(|| is_port_name.then(|| tidy("", LONGEST_PORT_NAME).to_lowercase().into()))
 }
 
-/// The edits for manifests that cannot be read. A line that is indented by a tab gets the indentation of the key above it.
-pub(crate) fn repair_yaml(error: &ManifestError) -> Option<Vec<Edit>> {
+/// The edit for manifests that cannot be read, and how it can do harm. A line that is indented by a tab gets the indentation of the key above it.
+pub(crate) fn repair_yaml(error: &ManifestError) -> Option<(Edit, Option<&'static str>)> {
     if let ManifestError::Kustomize { path, words } = error {
-        return Some(vec![replacing_generator(path, words)?]);
+        let risk = "The generator replaces the object of the same name. Check that it has all its keys, with the values that are deployed.";
+        return Some((replacing_generator(path, words)?, Some(risk)));
     }
     let ManifestError::NotYaml { place, words } = error else { return None };
     let text = std::fs::read_to_string(&*place.file).ok().filter(|_| words.contains("indented by a tab"))?;
     let mut lines = text.lines().take(usize::try_from(place.line).ok()?).collect::<Vec<_>>().into_iter().rev();
     let (line, above) = (lines.next()?, lines.find(|line| !line.trim().is_empty())?);
     let width = above.len() - above.trim_start_matches([' ', '-']).len() + if above.trim_end().ends_with(':') { 2 } else { 0 };
-    Some(vec![Edit::replace(place, "", &line[..line.len() - line.trim_start().len()], " ".repeat(width))])
+    Some((Edit::replace(place, "", &line[..line.len() - line.trim_start().len()], " ".repeat(width)), None))
 }

@@ -277,8 +277,10 @@ impl<'v> Survivals<'v> {
         findings.extend(known.iter().flat_map(|known| &known.findings));
         findings.sort_unstable();
         findings.dedup();
+        // The scenario with the most failovers has the row. Another one of the event may have the longer outage.
+        let outages = known.as_ref().and_then(|known| known.down_ms).max(survival.down_ms);
         if let Some(known) = known.filter(|known| rank(known.worst, known.standing) >= rank(survival, standing)) {
-            known.findings = findings;
+            (known.findings, known.down_ms) = (findings, known.down_ms.and(outages));
             return;
         }
         let numbers = survival.causes.iter().map(|cause| {
@@ -288,7 +290,8 @@ impl<'v> Survivals<'v> {
             })
         });
         let causes = numbers.collect();
-        let Survival { fate, acknowledged, lost, down_ms, ref pods, .. } = *survival;
+        let Survival { fate, acknowledged, lost, ref pods, .. } = *survival;
+        let down_ms = survival.down_ms.and(outages);
         let (compose, reason) = (survival.compose.as_deref(), survival.reason.as_deref());
         let details = Details { findings: Vec::new(), excerpts: BTreeMap::new(), ..survival.details.clone() };
         self.results.insert(

@@ -62,7 +62,8 @@ fn each_command_gives_the_right_answer(#[values("check", "verify", "gate", "fix"
 #[test]
 fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
     let errors = |repository: &Repository, command: &str| -> BTreeSet<String> {
-        let report: Value = serde_json::from_str(&repository.run(&format!("{command} --format json")).stdout).unwrap_or_default();
+        let answer = repository.run(&format!("{command} --format json"));
+        let report: Value = serde_json::from_str(&answer.stdout).unwrap_or_else(|_| panic!("{command}: {}", answer.output));
         let errors = report["findings"].as_array().into_iter().flatten().filter(|finding| finding["severity"] == "error");
         errors.map(|finding| finding["id"].to_string()).collect()
     };

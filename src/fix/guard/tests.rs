@@ -33,6 +33,19 @@ spec:
 {apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {redis.conf: maxmemory 1gb}}
 ---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6380}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: replica}, spec: {containers: [{name: redis, image: redis, args: [--replicaof, redis, '6380']}]}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: web}, data: {web.conf: old}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  containers: [{name: web, image: web, volumeMounts: [{name: conf, mountPath: /conf}]}]
+  volumes: [{name: conf, configMap: {name: web}}]
 ";
 
 /// The index of an object, a pointer in which `REDIS` is the container under repair, and its new value.
@@ -46,6 +59,7 @@ fn harmless() -> Vec<Change> {
         (0, "/spec/replicas", 3.into()),
         (0, "/spec/template/spec/securityContext/fsGroup", 999.into()),
         (1, "/metadata/annotations/checksum~1config", "new".into()),
+        (5, "/spec/restartPolicy", "Always".into()),
     ]
 }
 
@@ -62,6 +76,7 @@ fn harmful() -> Vec<(Change, &'static str)> {
         ((1, "/spec/restartPolicy", "Never".into()), "Pod default/other"),
         ((2, "/data/redis.conf", "maxmemory 2gb".into()), "Pod default/other"),
         ((3, "/spec/ingress", json!([{}])), "NetworkPolicy"),
+        ((6, "/data/web.conf", "new".into()), "container web"),
     ]
 }
 
@@ -79,7 +94,7 @@ proptest! {
 
     #[test]
     fn a_change_passes_until_one_part_of_it_does_harm(
-        changes in subsequence(harmless(), 0..=6),
+        changes in subsequence(harmless(), 0..=7),
         (harm, reason) in prop::sample::select(harmful()),
     ) {
         prop_assert_eq!(judged(changes.clone()).map(|passed| passed.risks), Ok(Vec::new()));

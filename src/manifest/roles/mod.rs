@@ -8,6 +8,7 @@ mod data;
 mod disk;
 mod entrypoint;
 mod environment;
+mod masters;
 mod mounted;
 mod options;
 mod program;

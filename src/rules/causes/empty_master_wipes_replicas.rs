@@ -1,10 +1,6 @@
 //! A master restarts without its data and the replicas copy that.
 
-use crate::{
-    manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
-    verdict::finding::Finding,
-};
+use crate::rules::{Facts, Rule, context::Context, explanation::Explanation, logs};
 
 pub(super) const RULE: Rule = Rule {
     id: "empty-master-wipes-replicas",
@@ -17,7 +13,7 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  save \"\"",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
     ]),
-    repair: Some(repair),
+    repair: Some(super::persistence_off::repair),
     ..Rule::UNKNOWN
 };
 
@@ -47,8 +43,4 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     is_forgetful.then(|| {
         facts.warn_of("save", "a master that restarts before the Sentinels notice would wipe its replicas: it writes nothing to disk")
     })
-}
-
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("appendonly", "yes")
 }

@@ -47,6 +47,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     is_unused.then(|| facts.warn_of("save", "the volume keeps nothing: appendonly is off and save is empty").endangers_data())
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+/// Turns the append-only file on, unless Redis would then ignore a backup that the manifests restore.
+pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("appendonly", "yes").filter(|_| facts.usage.restore.as_ref().is_none_or(|restore| restore.converts))
 }

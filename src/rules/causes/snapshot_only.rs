@@ -1,10 +1,6 @@
 //! A killed Redis has only its last snapshot.
 
-use crate::{
-    manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
-    verdict::finding::Finding,
-};
+use crate::rules::{Facts, Rule, context::Context, explanation::Explanation, logs};
 
 pub(super) const RULE: Rule = Rule {
     id: "snapshot-only",
@@ -13,7 +9,7 @@ pub(super) const RULE: Rule = Rule {
     confirm,
     check,
     example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
-    repair: Some(repair),
+    repair: Some(super::persistence_off::repair),
     ..Rule::UNKNOWN
 };
 
@@ -30,8 +26,4 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_exposed = facts.persistence()? == (false, true) && facts.is_persistent();
     is_exposed
         .then(|| facts.warn_of("appendonly", "a kill would lose all writes since the last snapshot: appendonly is off").endangers_data())
-}
-
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("appendonly", "yes").filter(|_| facts.usage.restore.as_ref().is_none_or(|restore| restore.converts))
 }

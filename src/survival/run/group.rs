@@ -24,12 +24,11 @@ pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r r
     let namespace = &redis.server.id.workload.namespace;
     let is_near = |server: &roles::Server| {
         server.id.workload.namespace == *namespace
-            || configured_masters(server).any(|host| host.split('.').skip(1).any(|label| label == namespace))
+            || server.configured_masters().any(|host| host.split('.').skip(1).any(|label| label == namespace))
     };
-    let follows = |server: &roles::Server| configured_masters(&redis.server).any(|host| is_behind(server, host));
     let others = roles.redis.iter().filter(|other| other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis)));
     let others = others.map(|other| (&other.server, false)).chain(roles.sentinels.iter().map(|sentinel| (&sentinel.server, true)));
-    let others = others.filter(|(server, _)| server.replicas != Some(0) && (is_near(server) || follows(server)));
+    let others = others.filter(|(server, _)| server.replicas != Some(0) && (is_near(server) || redis.server.names_as_master(server)));
     [(&redis.server, false)].into_iter().chain(others).collect()
 }
 
@@ -37,19 +36,6 @@ pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r r
 pub(crate) fn unmet_need(roles: &Roles, redis: &roles::Redis, event: Event) -> Option<String> {
     let is_single = redis.server.replicas.is_some_and(|pods| pods <= 1) && peers(roles, redis).len() == 1;
     (is_single && event.spec().needs.has_several_pods()).then(|| format!("{} is a single Redis", redis.server.id.workload))
-}
-
-/// The hosts in its `replicaof` and `sentinel monitor` lines.
-fn configured_masters(server: &roles::Server) -> impl Iterator<Item = &String> {
-    let monitors = server.config.settings("sentinel").iter().filter(|line| line.values.first().is_some_and(|word| word == "monitor"));
-    server.config.settings("replicaof").iter().filter_map(|line| line.values.first()).chain(monitors.filter_map(|line| line.values.get(2)))
-}
-
-/// Whether the host names one of the server's Services, or a pod of its StatefulSet.
-fn is_behind(server: &roles::Server, host: &str) -> bool {
-    let first = host.split('.').next().unwrap_or(host);
-    let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| name == server.id.workload.name && number.parse::<u32>().is_ok());
-    is_pod || server.services.iter().any(|service| service.key.name == first)
 }
 
 /// The peers that can run on this target.
@@ -111,7 +97,7 @@ pub(super) fn timeouts(plan: &Plan) -> Timeouts {
 /// Whether `server` replicates from `other`, monitors it, or shares a cluster with it.
 fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
     let theirs = || view.members.iter().filter(|member| other.runs(member));
-    let is_theirs = |host: &String| is_behind(&other.role, host) || theirs().any(|member| member.is_at(host));
+    let is_theirs = |host: &String| other.role.is_behind(host) || theirs().any(|member| member.is_at(host));
     let replicates = view.redis().filter(|(member, _)| server.runs(member)).any(|(_, own)| {
         own.follows.as_ref().is_some_and(is_theirs)
             || theirs().filter_map(Member::redis).any(|redis| {
@@ -123,7 +109,7 @@ fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
         && (replicates
             || server.is_sentinel && server.role.id.workload == other.role.id.workload
             || monitors.any(|(_, monitor)| is_theirs(&monitor.host) || theirs().any(|member| monitor.names(member)))
-            || configured_masters(&server.role).any(is_theirs))
+            || server.role.configured_masters().any(is_theirs))
 }
 
 impl Run {
@@ -172,7 +158,7 @@ impl Run {
         let is_only_master = !rest.iter().any(|server| has_master(server));
         let follows = |server: &Server| server.is_sentinel || self.replicates(&server.role);
         let has_other_master = |server: &Server| {
-            configured_masters(&server.role).any(|host| self.plan.roles.redis.iter().any(|redis| is_behind(&redis.server, host)))
+            self.plan.roles.redis.iter().any(|redis| server.role.names_as_master(&redis.server))
                 || view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up)
                 || view.monitors().any(|(member, monitor)| server.runs(member) && monitor.flags == "master")
         };

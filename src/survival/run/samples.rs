@@ -3,12 +3,14 @@
 use super::Run;
 use crate::{
     survival::{Result, view::Member},
-    traffic::{Answer, Endpoint, Limits},
+    traffic::{Answer, Endpoint, Limits, Reply},
 };
 use std::collections::BTreeSet;
 
 /// More databases would leave each too few of the writes.
 const MAX_DATABASES: usize = 16;
+
+const TTL: &str = "TTL KEY";
 
 /// The name of a key, the commands that write it, and one that reads it. `KEY` stands for the key.
 const TYPES: [(&str, &[&str], &str); 7] = [
@@ -18,7 +20,7 @@ const TYPES: [(&str, &[&str], &str); 7] = [
     ("sorted-set", &["ZADD KEY 1.5 member"], "ZSCORE KEY member"),
     ("hyperloglog", &["PFADD KEY one two"], "PFCOUNT KEY"),
     // SETEX would reach the append-only file as SET, which Redis cannot replay where SET is renamed.
-    ("expiring", &["SET KEY value", "EXPIRE KEY 86400"], "GET KEY"),
+    ("expiring", &["SET KEY value", "EXPIRE KEY 86400"], TTL),
     // XREADGROUP would reach the append-only file as a transaction, which an ACL may refuse to replay.
     (
         "pending-stream-entry",
@@ -37,13 +39,11 @@ pub(super) struct Sample {
 
 impl Run {
     /// Sends commands for one key of a shard.
-    async fn on_key(&self, index: usize, endpoint: &Endpoint, name: &str, commands: &[&str]) -> Result<Vec<Answer>> {
+    async fn on_key(&self, index: usize, endpoint: &Endpoint, name: &str, commands: &[&str]) -> Result<Vec<Reply>> {
         let key = format!("{}{name}", self.shards.borrow()[index].prefix);
         let words: Vec<Vec<&str>> =
             commands.iter().map(|command| command.split(' ').map(|word| if word == "KEY" { &key } else { word }).collect()).collect();
-        let replies =
-            self.deployment.client.commands(endpoint, &words.iter().map(Vec::as_slice).collect::<Vec<_>>(), Limits::PATIENT).await?;
-        Ok(replies.into_iter().map(|reply| reply.answer).collect())
+        Ok(self.deployment.client.commands(endpoint, &words.iter().map(Vec::as_slice).collect::<Vec<_>>(), Limits::PATIENT).await?)
     }
 
     /// Writes each type that the ACL and the version allow, unless the shard has them. Returns how many it wrote.
@@ -53,8 +53,8 @@ impl Run {
         }
         for (name, writes, read) in TYPES {
             let mut answers = self.on_key(index, endpoint, name, &[writes, &[read]].concat()).await?;
-            if answers.iter().all(|answer| matches!(answer, Answer::Value(_))) {
-                self.shards.borrow_mut()[index].samples.extend(answers.pop().map(|answer| Sample { name, read, answer }));
+            if answers.iter().all(|reply| matches!(reply.answer, Answer::Value(_))) {
+                self.shards.borrow_mut()[index].samples.extend(answers.pop().map(|reply| Sample { name, read, answer: reply.answer }));
             }
         }
         Ok(self.shards.borrow()[index].samples.len())
@@ -73,7 +73,8 @@ impl Run {
     pub(super) async fn missing_samples(&self, index: usize, master: &Member) -> Result<Vec<&'static str>> {
         let (samples, mut missing) = (self.shards.borrow()[index].samples.clone(), Vec::new());
         for Sample { name, read, answer } in samples {
-            if self.on_key(index, &self.deployment.endpoint(master)?, name, &[read]).await? != [answer] {
+            let is_kept = |reply: &Reply| if read == TTL { reply.number() > Some(0) } else { reply.answer == answer };
+            if !self.on_key(index, &self.deployment.endpoint(master)?, name, &[read]).await?.iter().any(is_kept) {
                 missing.push(name);
             }
         }
