@@ -9,6 +9,12 @@
 //!
 //! All other items are internal. These pages do not show them, but their paths keep resolving; `ARCHITECTURE.md` has a map.
 
+// Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to Cucumber for everything else.
+extern crate cucumber as cucumber_rs;
+extern crate self as cucumber;
+use cucumber_rs::{Parameter, Step, World, feature, gherkin, given, step, tag, then, when};
+use steps::codegen;
+
 #[doc(hidden)]
 pub mod case;
 pub mod cli;

@@ -111,6 +111,19 @@ impl<'de> Decoder<'de, '_> {
         visited.map_err(|misfit| misfit.placed(&self.at, self.owner))
     }
 
+    /// What [`Self::visit`] would end with, without its code for each of several hundred types.
+    fn is_no(&self, expected: &dyn de::Expected) -> Misfit {
+        let found = match self.value {
+            Value::Null => Unexpected::Unit,
+            Value::Bool(value) => Unexpected::Bool(*value),
+            Value::Number(_) => Unexpected::Unsigned(0),
+            Value::String(text) => Unexpected::Str(text),
+            Value::Array(_) => Unexpected::Seq,
+            Value::Object(_) => Unexpected::Map,
+        };
+        de::Error::invalid_type(found, expected)
+    }
+
     fn items(&self, items: &'de [Value]) -> impl Iterator<Item = Self> {
         items.iter().enumerate().map(move |(index, value)| Self { value, at: format!("{}/{index}", self.at), ..*self })
     }
@@ -157,7 +170,11 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
     }
 
     fn deserialize_struct<V: Visitor<'de>>(self, name: &'static str, _: &'static [&'static str], visitor: V) -> Result<V::Value, Misfit> {
-        self.visit(name, visitor)
+        match self.value {
+            Value::Object(map) => visitor.visit_map(MapDeserializer::new(self.entries(map, name))),
+            _ => Err(self.is_no(&visitor)),
+        }
+        .map_err(|misfit| misfit.placed(&self.at, self.owner))
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {

@@ -4,6 +4,7 @@ mod access;
 mod aliases;
 mod application;
 mod checks;
+pub(crate) mod codegen;
 mod data;
 mod failure;
 mod faults;

@@ -1,12 +1,8 @@
 //! The server without tenants and without Redis.
 
-use super::server::{arguments, tool, tool_response, unknown, with_tools};
-use rmcp::{
-    ErrorData, RoleServer, ServerHandler,
-    model::{CallToolRequestParams, CallToolResponse, ListToolsResult, PaginatedRequestParams, ServerConfig},
-    schemars::{self, JsonSchema},
-    service::RequestContext,
-};
+use super::server::{Tools, arguments, tool, tool_response, unknown};
+use async_trait::async_trait;
+use rmcp::{ErrorData, model::{CallToolRequestParams, CallToolResponse, Tool}, schemars::{self, JsonSchema}};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -20,16 +16,13 @@ struct Numbers {
     numbers: Vec<f64>,
 }
 
-impl ServerHandler for Calculator {
-    fn get_info(&self) -> ServerConfig {
-        with_tools()
+#[async_trait]
+impl Tools for Calculator {
+    fn list(&self) -> Result<Vec<Tool>, ErrorData> {
+        Ok(vec![tool::<Numbers>("sum", "Adds numbers.")?])
     }
 
-    async fn list_tools(&self, _: Option<PaginatedRequestParams>, _: RequestContext<RoleServer>) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(vec![tool::<Numbers>("sum", "Adds numbers.")?]))
-    }
-
-    async fn call_tool(&self, request: CallToolRequestParams, _: RequestContext<RoleServer>) -> Result<CallToolResponse, ErrorData> {
+    async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData> {
         if request.name != "sum" {
             return Err(unknown(&request.name));
         }

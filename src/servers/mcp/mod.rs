@@ -14,9 +14,9 @@ mod tenants;
 use anyhow::bail;
 use backends::{Backend, Documents, Minio, Postgres};
 use rmcp::{
-    ServerHandler,
     transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager},
 };
+use server::Server;
 use settings::Settings;
 use std::sync::Arc;
 use tenants::Tenants;
@@ -27,7 +27,7 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
         None | Some("") => bail!("the argument is missing: the server's name"),
         Some(name @ "postgres") => with_tenants::<Postgres>(name).await,
         Some(name @ "minio") => with_tenants::<Minio>(name).await,
-        Some("calculator") => answer(8000, calculator::Calculator).await,
+        Some("calculator") => answer(8000, Server(Arc::new(calculator::Calculator))).await,
         Some(name) => with_tenants::<Documents>(name).await,
     }
 }
@@ -39,13 +39,13 @@ async fn with_tenants<F: Backend>(name: &str) -> anyhow::Result<()> {
     let tenants = Arc::new(Tenants::<F>::new(&settings)?);
     tenants.begin().await;
     tokio::select! {
-        served = answer(port, server::Server(Arc::clone(&tenants))) => served,
+        served = answer(port, Server(tenants.clone())) => served,
         () = tenants.catch_up() => Ok(()),
     }
 }
 
 /// Answers MCP at `/mcp` and probes at `/healthz`.
-async fn answer<S: ServerHandler + Clone>(default_port: u16, server: S) -> anyhow::Result<()> {
+async fn answer(default_port: u16, server: Server) -> anyhow::Result<()> {
     let port = settings::port(default_port)?;
     // Its clients know it by a Service's name or by an address.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();

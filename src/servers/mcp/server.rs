@@ -2,6 +2,7 @@
 
 use super::{backends::Backend, tenants::Tenants};
 use crate::servers::causes;
+use async_trait::async_trait;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
     handler::server::tool::schema_for_input,
@@ -16,14 +17,17 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Shares its tenants with every session.
-pub(crate) struct Server<F: Backend>(pub(crate) Arc<Tenants<F>>);
+/// What a server offers.
+#[async_trait]
+pub(super) trait Tools: Send + Sync {
+    fn list(&self) -> Result<Vec<Tool>, ErrorData>;
 
-impl<F: Backend> Clone for Server<F> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
+    async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData>;
 }
+
+/// Shares its tools with every session. It is not generic, because all of the protocol is compiled for each type of handler.
+#[derive(Clone)]
+pub(super) struct Server(pub(super) Arc<dyn Tools>);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,11 +38,6 @@ struct OfTenant {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Nothing {}
-
-/// A server that has tools and nothing else.
-pub(crate) fn with_tools() -> ServerConfig {
-    ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
-}
 
 /// A tool whose arguments are of that type.
 pub(crate) fn tool<T: JsonSchema + 'static>(name: &'static str, description: &'static str) -> Result<Tool, ErrorData> {
@@ -64,37 +63,48 @@ pub(crate) fn tool_response(result: anyhow::Result<Value>) -> CallToolResponse {
     }
 }
 
-impl<F: Backend> ServerHandler for Server<F> {
+impl ServerHandler for Server {
     fn get_info(&self) -> ServerConfig {
-        with_tools()
+        ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
     }
 
     async fn list_tools(&self, _: Option<PaginatedRequestParams>, _: RequestContext<RoleServer>) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(vec![
-            tool::<F::Parameters>("register_tenant", "Registers a tenant, or gives one new parameters.")?,
-            tool::<Nothing>("list_tenants", "Names all tenants.")?,
-            tool::<OfTenant>(F::TOOL.0, F::TOOL.1)?,
-        ]))
+        self.0.list().map(ListToolsResult::with_all_items)
     }
 
     async fn call_tool(&self, request: CallToolRequestParams, _: RequestContext<RoleServer>) -> Result<CallToolResponse, ErrorData> {
+        self.0.call(request).await
+    }
+}
+
+#[async_trait]
+impl<F: Backend> Tools for Tenants<F> {
+    fn list(&self) -> Result<Vec<Tool>, ErrorData> {
+        Ok(vec![
+            tool::<F::Parameters>("register_tenant", "Registers a tenant, or gives one new parameters.")?,
+            tool::<Nothing>("list_tenants", "Names all tenants.")?,
+            tool::<OfTenant>(F::TOOL.0, F::TOOL.1)?,
+        ])
+    }
+
+    async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData> {
         let given = request.arguments;
         Ok(match request.name.as_ref() {
             "register_tenant" => {
                 let parameters: F::Parameters = arguments(given)?;
                 let id = F::tenant(&parameters).to_owned();
-                tool_response(self.0.register(parameters).await.map(|warning| match warning {
+                tool_response(self.register(parameters).await.map(|warning| match warning {
                     None => json!({ "tenant_id": id, "persisted": true }),
                     Some(warning) => json!({ "tenant_id": id, "persisted": false, "warning": warning }),
                 }))
             }
             "list_tenants" => {
                 let Nothing {} = arguments(given)?;
-                tool_response(Ok(json!({ "tenants": self.0.names() })))
+                tool_response(Ok(json!({ "tenants": self.names() })))
             }
             name if name == F::TOOL.0 => {
                 let OfTenant { tenant_id } = arguments(given)?;
-                tool_response(self.0.work(&tenant_id).await.map(|items| json!({ "tenant_id": tenant_id, "items": items })))
+                tool_response(self.work(&tenant_id).await.map(|items| json!({ "tenant_id": tenant_id, "items": items })))
             }
             name => return Err(unknown(name)),
         })
