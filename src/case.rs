@@ -15,7 +15,7 @@ use crate::{
 use async_trait::async_trait;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
 use std::{path::Path, sync::Arc, time::Duration};
-pub(crate) use subject::{Crash, OldManifests};
+pub(crate) use subject::{Crash, FirstStart, OldManifests};
 pub use subject::{Rendered, Subject, Variant};
 
 /// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.

@@ -63,6 +63,10 @@ pub struct Config {
     #[serde(skip)]
     #[doc(hidden)]
     pub all_findings: bool,
+    /// No wait is shortened. The command line sets this.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub real_time: bool,
 }
 
 /// A finding that the user has dealt with.

@@ -33,6 +33,8 @@ pub use trial::{NOTHING_TO_CHANGE, Trial};
 
 /// The shortest time between two reports of what clients wrote.
 const OFTEN: Duration = Duration::from_millis(100);
+/// How long an interrupted scenario may collect its evidence.
+const LAST_EVIDENCE: Duration = Duration::from_millis(500);
 
 /// How cases are run.
 pub struct Runner {
@@ -150,9 +152,14 @@ impl Runner {
             _ => None,
         };
         let again = stalled.is_some() || failure.is_some() && world.has_crashing_exporter().await && attempt.number == 1;
-        world.gather().await;
+        tokio::select! {
+            () = world.gather() => {}
+            () = self.cancel.cancelled().then(|()| pause(LAST_EVIDENCE)) => {}
+        }
+        let again = again && !self.cancel.is_cancelled();
+        let interrupted = self.keeping.interrupted().filter(|_| self.cancel.is_cancelled());
         let stays = !again && self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
-        let outcome = if stays { outcome } else { world.leave(outcome).await };
+        let outcome = if stays || interrupted.is_some() { outcome } else { world.leave(outcome).await };
         let outcome = match outcome {
             Outcome::Passed | Outcome::Failed { .. } if case.mutant.is_some() && !world.mutated() => {
                 Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() }
@@ -196,6 +203,8 @@ impl Runner {
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         if stays {
             self.keeping.keep(result.clone(), world);
+        } else if let Some(interrupted) = interrupted {
+            interrupted.borrow_mut().push(world);
         }
         Ok(result)
     }

@@ -231,8 +231,10 @@ spec: {containers: [{name: w, image: w, env: [{name: REDIS_HOST, value: redis.de
 
 #[test]
 fn a_generator_replaces_a_secret_only_with_unsafe() {
-    let folder = folder(&format!("{REDIS}---\n{{apiVersion: v1, kind: Secret, metadata: {{name: login}}, stringData: {{other: example}}}}\n"));
-    let (file, text) = (folder.path().join("kustomization.yaml"), "resources: [redis.yaml]\nsecretGenerator:\n- name: login\n  literals: [a=b]\n");
+    let folder =
+        folder(&format!("{REDIS}---\n{{apiVersion: v1, kind: Secret, metadata: {{name: login}}, stringData: {{other: example}}}}\n"));
+    let (file, text) =
+        (folder.path().join("kustomization.yaml"), "resources: [redis.yaml]\nsecretGenerator:\n- name: login\n  literals: [a=b]\n");
     fs::write(&file, text).expect("written");
     let (exit, fixed) = report(folder.path(), "fix . --event container-killed --write");
     assert_eq!(json!([exit, fixed["fixes"][0]["applied"], fs::read_to_string(file).ok()]), json!([1, false, text]), "{fixed:#}");
@@ -243,7 +245,8 @@ fn a_generator_replaces_a_secret_only_with_unsafe() {
 #[case::stated("uses: {redis: cache}", true)]
 fn a_rollout_may_empty_only_a_cache_that_the_user_calls_one(#[case] config: &str, #[case] is_safe: bool) {
     let folder = tempfile::tempdir().expect("a folder");
-    let compose = "services:\n  redis:\n    image: redis:7\n    command: redis-server --save '' --maxmemory 8mb --maxmemory-policy allkeys-lru\n";
+    let compose =
+        "services:\n  redis:\n    image: redis:7\n    command: redis-server --save '' --maxmemory 8mb --maxmemory-policy allkeys-lru\n";
     fs::write(folder.path().join("compose.yaml"), compose).expect("written");
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
     let (_, fixed) = report(folder.path(), "fix . --event node-rebooted --write");

@@ -3,6 +3,7 @@
 use super::{Case, Provider};
 use crate::{
     manifest::Object,
+    survival::events::Replacement,
     target::{Applied, Manner, Target, TargetError},
 };
 use std::{
@@ -169,7 +170,8 @@ pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
         let rank = match &deployment {
             Some(_) => 2,
             None if case.manner() == Manner::Disturbs => 0,
-            None if case.is_tagged("long") => 1,
+            // A rollout waits for the probes of one pod after the other.
+            None if case.is_tagged("long") || case.injected().any(|event| event.traits().replacement == Some(Replacement::ByStrategy)) => 1,
             None => 3,
         };
         (rank, Reverse(weight), deployment)

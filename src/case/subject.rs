@@ -7,7 +7,7 @@ use crate::{
     },
     spec::System,
     target::WithoutProgram,
-    verdict::Cause,
+    verdict::{Cause, survival::Survival},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,6 +41,20 @@ pub(crate) struct Crash {
     pub(crate) places: Vec<Place>,
 }
 
+/// How the first deployment of a Redis went. The scenario that deploys it holds the lock.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum FirstStart {
+    #[default]
+    Open,
+    /// Each event needs its own deployment.
+    Done,
+    /// No master took writes. The row, the message and its lines hold for every event.
+    Failed(Box<Survival>, String, Vec<Place>),
+}
+
+/// By the index of the Redis and the repetition.
+type FirstStarts = BTreeMap<(Option<usize>, usize), Arc<Mutex<FirstStart>>>;
+
 /// The manifests that run before an upgrade.
 #[derive(Clone, Debug)]
 pub(crate) struct OldManifests {
@@ -64,6 +78,7 @@ pub struct Subject {
     releases: OnceLock<Releases>,
     remarks: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<Crash>>,
+    first_starts: std::sync::Mutex<FirstStarts>,
     weight: OnceCell<usize>,
     needed: OnceCell<Needed>,
     applications: OnceCell<Arc<Applications>>,
@@ -94,6 +109,7 @@ impl Subject {
             releases: OnceLock::new(),
             remarks: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
+            first_starts: std::sync::Mutex::default(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),
             applications: OnceCell::new(),
@@ -117,6 +133,10 @@ impl Subject {
         if !crashes.iter().any(|known| (&known.manifests, &known.exporter) == (&crash.manifests, &crash.exporter)) {
             crashes.push(crash);
         }
+    }
+
+    pub(crate) fn first_start(&self, redis: Option<usize>, repetition: usize) -> Arc<Mutex<FirstStart>> {
+        Arc::clone(self.first_starts.lock().unwrap_or_else(PoisonError::into_inner).entry((redis, repetition)).or_default())
     }
 
     /// The crashes that were recorded.

@@ -49,6 +49,8 @@ impl Session {
         keep: bool,
         keeping: Keeping,
     ) -> Result<Self, Problem> {
+        let config = &Config { real_time: what.place.real_time, ..config.clone() };
+        let keeping = keeping.with_late_cleanup();
         let (events, receiver) = unbounded_channel();
         let provider = target::provider(&what.place, config, keep, events.clone())?;
         let clock = Clock::start();
@@ -200,9 +202,10 @@ impl Session {
     /// # Errors
     /// Something stays.
     pub(super) fn close(self) -> Result<(), Problem> {
+        let cleaned = self.runtime.block_on(self.runner.keeping.clean_up());
         let finished = self.runtime.block_on(self.runner.provider.finish());
         self.runtime.shutdown_background();
-        Ok(finished?)
+        Ok(finished.and(cleaned)?)
     }
 
     /// The folder of the run's evidence.

@@ -380,6 +380,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    fn skip_waits(&self, skip: crate::target::Skip) {
+        self.inner.skip_waits(skip);
+    }
+
+    fn skipped_until(&self) -> Option<std::time::Instant> {
+        self.inner.skipped_until()
+    }
+
     fn host(&self, name: &str) -> String {
         self.inner.host(name)
     }

@@ -124,10 +124,12 @@ impl Side<'_> {
         let follows = |server: &Server| self.redis(server).is_none_or(|redis| redis.replicates);
         // A script may choose the master, so a follower that names no Redis of the set may belong to any.
         let may_follow = |follower: &Server, master: &Server| {
-            follows(follower) && (follower.names_as_master(master) || !self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server)))
+            follows(follower)
+                && (follower.names_as_master(master) || !self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server)))
         };
         let (mut own, mut rest): (Vec<_>, Vec<_>) = self.roles.servers().filter(is_near).partition(is_subject);
-        let is_linked = |one: &Server, other: &Server| one.id.workload == other.id.workload || may_follow(one, other) || may_follow(other, one);
+        let is_linked =
+            |one: &Server, other: &Server| one.id.workload == other.id.workload || may_follow(one, other) || may_follow(other, one);
         while let Some(next) = rest.iter().position(|server| own.iter().any(|known| is_linked(server, known))) {
             own.push(rest.remove(next));
         }

@@ -63,6 +63,8 @@ pub(super) struct Target {
 /// The state of a search.
 #[derive(Default)]
 struct Progress {
+    /// The events with which the next change is tried; `None` for all.
+    events: Option<BTreeSet<Event>>,
     tree: Tree,
     targets: Vec<Target>,
     fixes: Vec<Tried>,
@@ -121,7 +123,7 @@ impl Search<'_> {
         let mut progress = Progress { tree: original.clone(), ..Progress::default() };
         let ended = cancel.run_until_cancelled(Box::pin(self.search(original, targets, &mut progress))).await;
         ended.filter(|_| !cancel.is_cancelled()).transpose()?;
-        let Progress { tree, targets, fixes, mut dropped, guarantees, redactor } = progress;
+        let Progress { tree, targets, fixes, mut dropped, guarantees, redactor, .. } = progress;
         let unfixed: Vec<Reported> = targets.iter().flat_map(|target| target.trial.failures(&target.required())).collect();
         dropped.retain(|one| unfixed.iter().any(|Reported { finding, .. }| (&finding.id, &finding.subject) == (&one.id, &one.subject)));
         let (first, last): (Vec<Trial>, Vec<Trial>) = targets.into_iter().map(|target| (target.first, target.trial)).unzip();
@@ -179,28 +181,52 @@ impl Search<'_> {
         }
         target.trial = match target.untested.clone() {
             Some(reason) => Trial::without_run(Exit::Undecided, reason),
-            None => self.verify(&target, &self.copy(&progress.tree, "old")?).await?,
+            None => self.verify(&target, &self.copy(&progress.tree, "old")?, None).await?,
         };
         target.first = unreadable.map_or_else(|| target.trial.clone(), |reason| Trial::without_run(Exit::Unusable, reason));
         progress.targets.push(target);
         Ok(())
     }
 
+    /// Tries each change with the events of the open findings, and the last one with all. If that shows harm, or a finding again, the
+    /// changes since the last complete trial are taken back, and each is tried with all events.
     async fn repair(&self, index: usize, progress: &mut Progress) -> Result<(), Problem> {
-        let (mut given_up, most) = (BTreeSet::new(), progress.fixes.len() + MOST_FIXES);
-        while progress.fixes.len() < most {
-            let target = &progress.targets[index];
-            let key = |failure: &Reported| (failure.finding.id.clone(), failure.finding.subject.clone());
-            let Some(failure) = target.trial.failures(&target.required()).into_iter().find(|failure| !given_up.contains(&key(failure)))
-            else {
-                break;
-            };
-            let key = key(&failure);
-            if !self.try_change(index, failure, progress).await? {
-                given_up.insert(key);
+        let (mut given_up, most, required) = (BTreeSet::new(), progress.fixes.len() + MOST_FIXES, progress.targets[index].required());
+        let key = |failure: &Reported| (failure.finding.id.clone(), failure.finding.subject.clone());
+        let mut is_thorough = false;
+        loop {
+            let (tree, targets, fixes, dropped, known) =
+                (progress.tree.clone(), progress.targets.clone(), progress.fixes.len(), progress.dropped.len(), given_up.clone());
+            loop {
+                let target = &progress.targets[index];
+                let mut open = target.trial.failures(&required);
+                open.retain(|failure| !given_up.contains(&key(failure)) && progress.fixes.len() < most);
+                progress.events = target.trial.events_showing(&open, &required).filter(|_| open.len() > 1 && !is_thorough);
+                match open.into_iter().next() {
+                    Some(failure) => {
+                        let key = key(&failure);
+                        given_up.extend((!self.try_change(index, failure, progress).await?).then_some(key));
+                    }
+                    None if target.trial.is_partial => {
+                        (self.request.progress)("testing the changes with all events");
+                        progress.targets[index].trial = self.verify(target, &self.copy(&progress.tree, "old")?, None).await?;
+                    }
+                    None => return Ok(()),
+                }
+                if !progress.targets[index].trial.is_partial {
+                    break;
+                }
+            }
+            let mut applied = progress.fixes[fixes..].iter().filter(|fix| fix.applied && !is_thorough);
+            if let Some(reason) =
+                applied.find_map(|fix| targets[index].trial.objection(&progress.targets[index].trial, &fix.finding, &required))
+            {
+                (self.request.progress)(&format!("trying each change with all events, because {reason}"));
+                progress.fixes.truncate(fixes);
+                progress.dropped.truncate(dropped);
+                (progress.tree, progress.targets, given_up, is_thorough) = (tree, targets, known, true);
             }
         }
-        Ok(())
     }
 
     /// Whether the change of the failure's rule was applied.
@@ -265,10 +291,11 @@ impl Search<'_> {
                 Ok(guarded) => guarded,
                 Err(reason) => return Ok(Err(named(reason))),
             };
+            let events = progress.events.as_ref().filter(|_| reader == index);
             let (after, rollout) = if self.request.what.is_local {
-                futures::join!(self.verify(target, &new), self.roll_out(target, &before, &new))
+                futures::join!(self.verify(target, &new, events), self.roll_out(target, &before, &new))
             } else {
-                (self.verify(target, &new).await, self.roll_out(target, &before, &new).await)
+                (self.verify(target, &new, events).await, self.roll_out(target, &before, &new).await)
             };
             let objection = match &after {
                 Err(problem) => Some(format!("{:#}", problem.error)),
@@ -307,8 +334,12 @@ impl Search<'_> {
         Ok(tree.copy_to(&self.scratch.join(name), &self.here)?)
     }
 
-    async fn verify(&self, target: &Target, folder: &Path) -> Result<Trial, Problem> {
-        Trial::run(folder, &[&self.options[..], &target.selection, &target.arguments()].concat()).await
+    async fn verify(&self, target: &Target, folder: &Path, events: Option<&BTreeSet<Event>>) -> Result<Trial, Problem> {
+        let mut selection = target.selection.clone();
+        selection.retain(|flag| events.is_none() || !flag.starts_with("--event="));
+        selection.extend(events.into_iter().flatten().map(|event| format!("--event={event}")));
+        let trial = Trial::run(folder, &[&self.options[..], &selection, &target.arguments()].concat()).await?;
+        Ok(Trial { is_partial: events.is_some(), ..trial })
     }
 
     /// Rolls the change out over data. The old manifests are rendered already, with their own values.

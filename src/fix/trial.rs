@@ -3,7 +3,7 @@
 use crate::{
     manifest::applications::Origin,
     problem::Problem,
-    selection::child_report::Report,
+    selection::child_report::{self, Report},
     verdict::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
@@ -12,7 +12,7 @@ use crate::{
     },
 };
 use anyhow::Context as _;
-use std::{collections::BTreeSet, env, path::Path, process::Stdio};
+use std::{collections::BTreeSet, env, path::Path};
 use tokio::process::Command;
 
 /// The result of one `verify`.
@@ -20,11 +20,13 @@ use tokio::process::Command;
 pub(super) struct Trial {
     pub(super) verdict: Verdict,
     pub(super) ending: Ending,
+    /// Only some of the selected events ran.
+    pub(super) is_partial: bool,
 }
 
 impl Trial {
     pub(super) fn without_run(exit: Exit, reason: String) -> Self {
-        Self { verdict: Verdict::default(), ending: Ending { exit, reason } }
+        Self { is_partial: false, verdict: Verdict::default(), ending: Ending { exit, reason } }
     }
 
     /// The results of several deployments, with the worst ending.
@@ -32,14 +34,13 @@ impl Trial {
         let rank = |exit: Exit| [Exit::Violated, Exit::Unusable, Exit::Undecided, Exit::Conformant].iter().position(|known| *known == exit);
         let ending = trials.iter().map(|trial| &trial.ending).min_by_key(|ending| rank(ending.exit)).cloned();
         let verdict = Verdict { scenarios: trials.into_iter().flat_map(|trial| trial.verdict.scenarios).collect(), ..Verdict::default() };
-        Self { verdict, ending: ending.unwrap_or(Ending { exit: Exit::Undecided, reason: String::new() }) }
+        Self { is_partial: false, verdict, ending: ending.unwrap_or(Ending { exit: Exit::Undecided, reason: String::new() }) }
     }
 
     pub(super) async fn run(folder: &Path, arguments: &[String]) -> Result<Self, Problem> {
         let mut command = Command::new(env::current_exe().context("this program cannot be started again")?);
         command.args(["verify", "--format", "json", "--color", "never"]).args(arguments);
-        let output = command.current_dir(folder).stdin(Stdio::null()).kill_on_drop(true).output().await;
-        let output = output.context("this program cannot be started again")?;
+        let output = child_report::output(command.current_dir(folder)).await?;
         let exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == output.status.code()).unwrap_or(Exit::Unusable);
         if exit == Exit::Interrupted {
             return Err(Problem::interrupted());
@@ -52,7 +53,7 @@ impl Trial {
             });
         };
         let ending = Ending { exit, reason: report.reason().to_owned() };
-        Ok(Self { verdict: Verdict { scenarios: report.into_verdict().scenarios, ..Verdict::default() }, ending })
+        Ok(Self { is_partial: false, verdict: Verdict { scenarios: report.into_verdict().scenarios, ..Verdict::default() }, ending })
     }
 
     /// The findings that fail the run: errors, and the causes of losses at required events. Also what is predicted for a required event or
@@ -101,7 +102,7 @@ impl Trial {
             return Some(after.ending.reason.clone());
         }
         let mut changes = Changes::default();
-        changes.add("", &self.verdict, &after.verdict);
+        changes.add("", &self.at_events_of(after), &after.at_events_of(self));
         // A new error at an event that failed before was hidden by the fixed one.
         let has_failed = |what: &str| {
             self.verdict
@@ -110,6 +111,32 @@ impl Trial {
         };
         let worse = changes.turned(&[Turn::Worse]).find(|change| change.fate_got_worse() || !has_failed(&change.what))?;
         Some(format!("{} got worse: {}", worse.what, worse.why.join("; ")))
+    }
+
+    pub(super) fn events(&self) -> BTreeSet<Event> {
+        self.verdict.events().map(|(_, result)| result.event).collect()
+    }
+
+    /// Without the events that a partial trial has left out.
+    fn at_events_of(&self, other: &Self) -> Verdict {
+        let (mut verdict, events) = (self.verdict.clone(), other.events());
+        verdict
+            .scenarios
+            .retain(|scenario| !other.is_partial || scenario.survival.as_ref().is_some_and(|result| events.contains(&result.event)));
+        verdict
+    }
+
+    /// Few events at which all these findings showed; `None` if that saves nothing.
+    pub(super) fn events_showing(&self, failures: &[Reported], required: &[Event]) -> Option<BTreeSet<Event>> {
+        let (ran, mut chosen) = (self.events(), BTreeSet::from_iter(required.iter().copied()));
+        let mut lists: Vec<&Vec<Event>> = failures.iter().map(|failure| &failure.finding.events).collect();
+        lists.sort_by_key(|events| events.len());
+        for events in lists {
+            if !events.iter().any(|event| chosen.contains(event)) {
+                chosen.insert(*events.iter().find(|event| ran.contains(event)).or(ran.first())?);
+            }
+        }
+        (self.is_partial || chosen.len() < ran.len()).then_some(chosen)
     }
 
     /// Only the results of these workloads: a neighbour loses at a restart what it lost before.
@@ -124,7 +151,8 @@ impl Trial {
         // An upgrade that was not tried shows nothing.
         let has_results = self.verdict.events().next().is_some() || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
         // An inferred use may be wrong.
-        let may_lose = |details: &Details| details.may_lose_data && details.purpose.as_ref().is_some_and(|known| known.origin == Origin::Stated);
+        let may_lose =
+            |details: &Details| details.may_lose_data && details.purpose.as_ref().is_some_and(|known| known.origin == Origin::Stated);
         let keeps_data =
             results.all(|(_, result)| result.acknowledged > 0 && (!result.loses() || may_lose(&result.details)) && !result.stays_down());
         if has_results && keeps_data && !self.has("update-refused") {

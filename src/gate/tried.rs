@@ -9,13 +9,16 @@ use super::{
 use crate::{
     manifest::normal,
     problem::Problem,
-    selection::{Choice, child_report::Report},
+    selection::{
+        Choice,
+        child_report::{self, Report},
+    },
     target::image::is_without_registries,
     verdict::{ScenarioResult, Verdict, survival::Event},
 };
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::{collections::BTreeMap, env, fs, path::Path, process::Stdio};
+use std::{collections::BTreeMap, env, fs, path::Path};
 use tokio::process::Command;
 
 /// Upgrades that run on this machine at the same time, each in a process of its own.
@@ -140,14 +143,7 @@ async fn run(version: &Version, names: &[String], options: &[String], evidence: 
     if let Some(confinement) = &version.confinement {
         command.env_clear().envs(confinement.environment());
     }
-    // The run ends with this process.
-    let output = command
-        .current_dir(&version.folder)
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
-        .context("this program cannot be started again")?;
+    let output = child_report::output(command.current_dir(&version.folder)).await?;
     // What cannot run is compared without a run.
     let without_untested = |mut verdict: Verdict| {
         let is_untested = |scenario: &ScenarioResult| {

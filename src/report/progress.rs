@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     verdict::{Outcome, ScenarioResult, Standing},
-    wait::Waiting,
+    wait::{STILL_RUNNING, Waiting},
 };
 use std::{
     collections::BTreeMap,
@@ -23,6 +23,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 const SHOWN: usize = 8;
 /// How often the picture is redrawn.
 const TICK: Duration = Duration::from_millis(100);
+/// How often a log gets what is awaited.
+const REMINDER: Duration = Duration::from_secs(15);
 
 /// Shows a run while it goes on.
 pub trait Screen: Send {
@@ -32,6 +34,10 @@ pub trait Screen: Send {
     fn frame(&self, now: Instant) -> Vec<String>;
     /// Whether the picture can be drawn over.
     fn is_live(&self) -> bool;
+    /// What goes on now, as lines for a log.
+    fn reminder(&self, _now: Instant) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// What is known of a run while it runs.
@@ -198,6 +204,19 @@ impl Screen for Progress {
     fn is_live(&self) -> bool {
         self.style.live
     }
+
+    fn reminder(&self, now: Instant) -> Vec<String> {
+        let mut running: Vec<_> = self.running.iter().collect();
+        running.sort_by_key(|(_, running)| running.since);
+        let mut lines: Vec<String> = running.iter().take(SHOWN).map(|(index, running)| self.doing(**index, running, now)).collect();
+        lines.extend((running.len() > SHOWN).then(|| format!("and {} more", running.len() - SHOWN)));
+        lines.extend(self.pulls.lines(now).map(|(text, _)| text));
+        if lines.is_empty() {
+            lines.push("reading the manifests and preparing the target".into());
+        }
+        let after = now.duration_since(self.started).as_secs();
+        lines.iter().map(|line| format!("{STILL_RUNNING} {after} s: {line}")).collect()
+    }
 }
 
 /// Time left in whole seconds: tenths would only flicker.
@@ -210,6 +229,7 @@ fn left(waiting: &Waiting, now: Instant) -> String {
 /// A stream that takes no more bytes ends the showing, not the run.
 pub async fn show(mut events: UnboundedReceiver<Event>, mut screen: impl Screen, mut out: impl Write) {
     let mut ticks = tokio::time::interval(TICK);
+    let mut reminders = tokio::time::interval_at(tokio::time::Instant::now() + REMINDER, REMINDER);
     let mut drawn = 0;
     let mut open = true;
     loop {
@@ -220,6 +240,7 @@ pub async fn show(mut events: UnboundedReceiver<Event>, mut screen: impl Screen,
                 Some(event) => (screen.take(event, Instant::now()), false),
             },
             _ = ticks.tick() => (Vec::new(), true),
+            _ = reminders.tick(), if !screen.is_live() => (screen.reminder(Instant::now()), false),
         };
         let live = screen.is_live();
         if !open || (lines.is_empty() && !(live && tick)) {

@@ -65,7 +65,11 @@ pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
             words: in_its_words(redis, &words(result.worst, result.standing)),
             down: result.down_ms.map(down),
             findings: result.explained_by(findings),
-            details: reason.into_iter().chain(details(result.worst)).map(|line| in_its_words(redis, &line)).collect(),
+            details: reason
+                .into_iter()
+                .chain(details(&Survival { details: result.details.clone(), ..result.worst.clone() }))
+                .map(|line| in_its_words(redis, &line))
+                .collect(),
         }
     };
     let mut rows: Vec<Row> = redis.results.iter().map(row).collect();

@@ -20,6 +20,8 @@ pub struct Keeping {
     chosen: RefCell<BTreeSet<[String; 3]>>,
     kept: RefCell<Vec<Kept>>,
     let_go: Cell<usize>,
+    /// The interrupted scenarios that are still up; `None` if they go down before the report.
+    interrupted: Option<RefCell<Vec<World>>>,
 }
 
 /// A scenario that stays up.
@@ -34,6 +36,21 @@ impl Keeping {
     #[must_use]
     pub fn at_most(most: usize) -> Self {
         Self { most, ..Self::default() }
+    }
+
+    /// Leaves interrupted scenarios up until [`Self::clean_up`], so that the report does not wait for that.
+    pub(crate) fn with_late_cleanup(self) -> Self {
+        Self { interrupted: Some(RefCell::default()), ..self }
+    }
+
+    pub(super) fn interrupted(&self) -> Option<&RefCell<Vec<World>>> {
+        self.interrupted.as_ref()
+    }
+
+    pub(crate) async fn clean_up(&self) -> anyhow::Result<()> {
+        let mut worlds = self.interrupted().map(RefCell::take).unwrap_or_default();
+        let downs = futures::future::join_all(worlds.iter_mut().map(World::down)).await;
+        downs.into_iter().collect::<Step>().map_err(|failure| anyhow::anyhow!("an interrupted scenario was not cleaned up: {failure}"))
     }
 
     /// Whether a scenario that has ended so is to stay up: it is violated or broken, there is something to look at, it keeps no others

@@ -86,6 +86,9 @@ pub(super) struct Progress {
     changes: usize,
     /// When a process or a role last changed.
     pub(super) changed_ms: u64,
+    /// The replicas whose login was refused since then.
+    pub(super) refused: BTreeSet<String>,
+    pub(super) logs_read_ms: u64,
     /// The end of the wait, if a scenario sets it.
     pub(super) limit_ms: Option<u64>,
 }
@@ -129,6 +132,7 @@ impl Progress {
         if roles != self.roles {
             (self.roles, self.changed_ms) = (roles, view.at_ms);
             self.changes += 1;
+            self.refused.clear();
         }
     }
 
@@ -160,6 +164,9 @@ impl Progress {
             let member = view.members.iter().find(|member| member.pod == problem.pod && member.container == problem.container);
             match member {
                 Some(member) if problem.kind.is_of_a_pod() => self.member_deadline(member, timeouts),
+                Some(member) if problem.kind == ProblemKind::ReplicaNotSynced && self.refused.contains(&member.pod) => 0,
+                // A master with `min-replicas-to-write` needs one of them.
+                Some(_) if problem.kind == ProblemKind::RefusesWrites && self.refused.len() >= view.replicas().count().max(1) => 0,
                 // A StatefulSet creates no further pod while one is not ready.
                 None if problem.kind == ProblemKind::MissingPod => {
                     let is_held = problems.iter().any(|other| other.kind < problem.kind && other.workload == problem.workload);

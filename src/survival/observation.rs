@@ -52,6 +52,8 @@ pub(crate) struct Observation {
     pub(crate) faults_left_out: Option<String>,
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
+    /// When a cluster would have put the new Redis behind its Service, if the run did so earlier.
+    pub(crate) skipped_until_ms: Option<u64>,
     pub(crate) upgrade: Option<Upgrade>,
     pub(crate) capacity: Option<Capacity>,
 }
@@ -308,6 +310,14 @@ pub(crate) struct Log {
     pub(crate) before_event: bool,
     /// As printed, with Redis' time stamps.
     pub(crate) lines: Vec<String>,
+}
+
+impl Log {
+    /// Whether the master has refused this replica at its latest attempt, which takes about ten lines.
+    pub(super) fn ends_with_refused_login(&self) -> bool {
+        let mut latest = self.lines.iter().rev().take(12).take_while(|line| !line.contains("Full resync") && !line.contains("Successful"));
+        latest.any(|line| line.contains("NOAUTH") || line.contains("Unable to AUTH"))
+    }
 }
 
 /// A Kubernetes event.

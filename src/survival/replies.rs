@@ -83,7 +83,10 @@ pub(super) fn monitor(master: &BTreeMap<String, String>, replicas: &Reply, senti
     let text = |name: &str| master.get(name).cloned().unwrap_or_default();
     let number = |name| text(name).parse().unwrap_or(0);
     let reachable = |reply| entries(reply).filter(is_reachable).filter_map(|mut entry| entry.remove("runid")).collect();
+    let peers = entries(replicas).chain(entries(sentinels)).filter(is_reachable);
+    let silence = |entry: &BTreeMap<String, String>| entry.get("last-ok-ping-reply").and_then(|ms| ms.parse().ok()).unwrap_or(u64::MAX);
     Monitor {
+        longest_silence_ms: peers.map(|peer| silence(&peer)).fold(silence(master), u64::max),
         name: text("name"),
         host: text("ip"),
         run_id: text("runid"),

@@ -140,6 +140,9 @@ pub(crate) struct Monitor {
     pub(crate) reachable_sentinels: Vec<String>,
     /// The `run_id` of each replica that it reaches.
     pub(crate) reachable_replicas: Vec<String>,
+    /// The oldest answer to a ping, of the master and of all that it reaches.
+    #[serde(skip)]
+    pub(crate) longest_silence_ms: u64,
 }
 
 /// A reason why a deployment is not healthy.

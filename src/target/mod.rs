@@ -168,6 +168,19 @@ pub enum Kill {
     Kill,
 }
 
+/// The waits of a kubelet that a target may shorten.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Skip {
+    /// Real time.
+    #[default]
+    Nothing,
+    /// A container is ready as soon as all its probes pass.
+    Probes,
+    /// The same, and a container that crashes restarts sooner.
+    ProbesAndBackOffs,
+}
+
 /// What `apply` came to.
 #[derive(Clone, Debug, Default)]
 pub struct Applied {
@@ -319,6 +332,14 @@ pub trait Target: Send + Sync {
     /// The name under which a client pod here reaches what the manifests call by that host: namespaces may have other names.
     fn host(&self, name: &str) -> String {
         name.to_owned()
+    }
+
+    /// From now on these waits are shortened, if the target is its own kubelet.
+    fn skip_waits(&self, _skip: Skip) {}
+
+    /// When the last of the containers that became ready early since then would have been ready on a cluster.
+    fn skipped_until(&self) -> Option<std::time::Instant> {
+        None
     }
 
     /// From now on the directories of new volumes belong to root and only root may write, as on a fresh block device.

@@ -260,7 +260,7 @@ impl Verdict {
 }
 
 impl<'v> Survivals<'v> {
-    /// Of several repetitions the worst one counts.
+    /// Of several parts or repetitions the worst one counts, with the longest outage and the failovers of all.
     fn take(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
         let rank = |one: &Survival, standing: Standing| {
             (
@@ -268,7 +268,7 @@ impl<'v> Survivals<'v> {
                 one.fate,
                 standing,
                 one.stays_down(),
-                one.details.failovers.len(),
+                one.details.faults_left_out.is_some(),
                 one.lost_in_flight().map(|writes| writes.lost),
                 one.down_ms,
             )
@@ -277,10 +277,11 @@ impl<'v> Survivals<'v> {
         findings.extend(known.iter().flat_map(|known| &known.findings));
         findings.sort_unstable();
         findings.dedup();
-        // The scenario with the most failovers has the row. Another one of the event may have the longer outage.
+        let mut failovers = known.as_ref().map(|known| known.details.failovers.clone()).unwrap_or_default();
+        failovers.extend(survival.details.failovers.iter().cloned());
         let outages = known.as_ref().and_then(|known| known.down_ms).max(survival.down_ms);
         if let Some(known) = known.filter(|known| rank(known.worst, known.standing) >= rank(survival, standing)) {
-            (known.findings, known.down_ms) = (findings, known.down_ms.and(outages));
+            (known.findings, known.down_ms, known.details.failovers) = (findings, known.down_ms.and(outages), failovers);
             return;
         }
         let numbers = survival.causes.iter().map(|cause| {
@@ -293,7 +294,7 @@ impl<'v> Survivals<'v> {
         let Survival { fate, acknowledged, lost, ref pods, .. } = *survival;
         let down_ms = survival.down_ms.and(outages);
         let (compose, reason) = (survival.compose.as_deref(), survival.reason.as_deref());
-        let details = Details { findings: Vec::new(), excerpts: BTreeMap::new(), ..survival.details.clone() };
+        let details = Details { findings: Vec::new(), excerpts: BTreeMap::new(), failovers, ..survival.details.clone() };
         self.results.insert(
             survival.event,
             Outcome { compose, fate, reason, acknowledged, lost, down_ms, causes, pods, details, findings, worst: survival, standing },

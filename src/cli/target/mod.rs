@@ -48,6 +48,10 @@ pub(super) struct Place {
     /// Name of the kind or k3d cluster. An existing cluster is used and kept; otherwise a new one is created and deleted after the run.
     #[arg(long, help_heading = TARGET, value_name = "NAME")]
     pub(super) cluster_name: Option<String>,
+
+    /// Sit out every probe delay, back-off and timeout, also where that cannot change the result.
+    #[arg(long, help_heading = TARGET)]
+    pub(super) real_time: bool,
 }
 
 fn known(name: &str) -> Result<String, String> {
@@ -67,8 +71,9 @@ impl Place {
     /// The arguments that lead to the same place; none to this machine, which is where a run happens if nobody says otherwise. A cluster
     /// that was made for the run is gone, and another is made for the next.
     pub(super) fn chosen_by(&self) -> Vec<String> {
+        let real_time = self.real_time.then(|| "--real-time".to_owned());
         if self.target == "local" {
-            return Vec::new();
+            return Vec::from_iter(real_time);
         }
         let file = self.kubeconfig.as_ref().map(|path| path.display().to_string());
         let named = [
@@ -79,7 +84,7 @@ impl Place {
             ("--namespace", self.namespace.as_ref()),
             ("--client-image", self.client_image.as_ref()),
         ];
-        named.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?.clone()])).flatten().collect()
+        named.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?.clone()])).flatten().chain(real_time).collect()
     }
 
     /// Whether the run is to happen in the node, apart from the rest of this machine; in Docker, that is the container's.

@@ -6,7 +6,11 @@ impl Server {
     /// The hosts in its `replicaof` and `sentinel monitor` lines.
     pub(crate) fn configured_masters(&self) -> impl Iterator<Item = &String> {
         let monitors = self.config.settings("sentinel").iter().filter(|line| line.values.first().is_some_and(|word| word == "monitor"));
-        self.config.settings("replicaof").iter().filter_map(|line| line.values.first()).chain(monitors.filter_map(|line| line.values.get(2)))
+        self.config
+            .settings("replicaof")
+            .iter()
+            .filter_map(|line| line.values.first())
+            .chain(monitors.filter_map(|line| line.values.get(2)))
     }
 
     /// Whether the host names one of its Services, or a pod of its StatefulSet.

@@ -2,7 +2,11 @@
 
 use super::server::{Tools, arguments, tool, tool_response, unknown};
 use async_trait::async_trait;
-use rmcp::{ErrorData, model::{CallToolRequestParams, CallToolResponse, Tool}, schemars::{self, JsonSchema}};
+use rmcp::{
+    ErrorData,
+    model::{CallToolRequestParams, CallToolResponse, Tool},
+    schemars::{self, JsonSchema},
+};
 use serde::Deserialize;
 use serde_json::json;
 

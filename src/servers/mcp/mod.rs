@@ -13,9 +13,7 @@ mod tenants;
 
 use anyhow::bail;
 use backends::{Backend, Documents, Minio, Postgres};
-use rmcp::{
-    transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager},
-};
+use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager};
 use server::Server;
 use settings::Settings;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Applies what a Redis needs and hands the deployment to the engine.
 
 use crate::{
+    case::FirstStart,
     manifest::{Object, Roles},
     steps::{Failure, Step, World, stage::obstacles::without_redis},
     survival::{
@@ -8,20 +9,57 @@ use crate::{
         events::Needs,
         run::{Plan, peers, unmet_need},
     },
+    target::Skip,
+    verdict::survival::Survival,
+    wait,
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::OwnedMutexGuard;
 
 /// Each event deploys the pods again, so a larger workload would fill the machine.
 const MAX_PODS: u64 = 30;
+/// A crash loop or a refused login shows within this time. A start that takes longer is not awaited twice.
+const HEAD_START: Duration = Duration::from_secs(10);
 
 impl World {
     pub(super) async fn deploy_needed(&mut self) -> Step {
+        let (known, lead) = self.first_start().await;
         self.stage.take_needed().await?;
         let Some(objects) = self.objects_to_apply().await? else { return Ok(()) };
         if self.stage.case.injected().any(Event::changes_manifests) {
             return self.deploy_old().await;
         }
-        self.deploy(objects).await
+        if let (FirstStart::Failed(row, message, places), Some(event)) = (known, self.stage.case.event()) {
+            self.stage.note(format!("it did not start for the event {}, whose folder has the evidence", row.event));
+            self.engine.result = Some(Survival { event, compose: self.empty_result(event, row.fate).compose, ..*row });
+            return Err(Failure::violated(message).standing_at(places));
+        }
+        let deployed = self.deploy(objects).await;
+        if let Some(mut lead) = lead {
+            // Each of these changes the result after this step.
+            let is_final = self.stage.doubt.is_none() && self.stage.refused.is_empty();
+            *lead = match (&deployed, &self.engine.result) {
+                (Err(failure), Some(row)) if failure.is_violation() && is_final => {
+                    FirstStart::Failed(Box::new(row.clone()), failure.to_string(), failure.places().to_vec())
+                }
+                _ => FirstStart::Done,
+            };
+        }
+        deployed
+    }
+
+    /// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event is the first.
+    async fn first_start(&self) -> (FirstStart, Option<OwnedMutexGuard<FirstStart>>) {
+        let case = &self.stage.case;
+        // The other events deploy other manifests, or on other volumes.
+        if case.mutant.is_some() || case.event().is_none_or(|event| event.changes_manifests() || event.is_on_request()) {
+            return (FirstStart::Done, None);
+        }
+        let lock = case.subject.first_start(case.redis, case.repetition).lock_owned();
+        match wait::at_most(HEAD_START, "the deployment of the first event", lock).await {
+            Some(state) => (state.clone(), matches!(*state, FirstStart::Open).then_some(state)),
+            None => (FirstStart::Done, None),
+        }
     }
 
     /// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
@@ -82,9 +120,18 @@ impl World {
 
     pub(super) async fn deploy(&mut self, objects: Vec<Object>) -> Step {
         let redis = self.stage.redis()?;
+        let target = self.stage.target().await?;
+        if !self.stage.case.subject.config.real_time {
+            target.skip_waits(Skip::ProbesAndBackOffs);
+        }
         self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
         self.engine.objects = objects;
-        self.run().await.map(drop)
+        let started = self.run().await.map(drop);
+        // Any later step of a feature may measure time.
+        if self.stage.case.event().is_none() {
+            target.skip_waits(Skip::Nothing);
+        }
+        started
     }
 
     pub(in crate::steps) fn plan(&self) -> Step<Plan> {

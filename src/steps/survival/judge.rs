@@ -162,7 +162,7 @@ impl World {
         Some(survival)
     }
 
-    fn empty_result(&self, event: Event, fate: Fate) -> Survival {
+    pub(super) fn empty_result(&self, event: Event, fate: Fate) -> Survival {
         // Without a Redis, the reason says what the manifests hold instead.
         let redis = self.stage.redis().ok();
         let compose = redis

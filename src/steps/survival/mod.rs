@@ -71,7 +71,9 @@ impl World {
     }
 
     pub(super) async fn inject_event(&mut self, event: Event) -> Step {
-        self.inject_faults(event, event.spec().inject).await
+        // The table of events has another scenario for the last fault.
+        let parts = event.traits().parts.filter(|_| self.stage.case.event().is_some());
+        self.inject_faults(event, parts.map_or(event.spec().inject, |[first, _]| first)).await
     }
 
     async fn inject_faults(&mut self, event: Event, faults: Inject) -> Step {
@@ -119,7 +121,7 @@ async fn it_happens(world: &mut World, event: String) -> Step {
 #[when(expr = "the last fault of {string} happens to it")]
 async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    let fault = event.traits().last_fault.unwrap_or(event.spec().inject);
+    let fault = event.traits().parts.map_or(event.spec().inject, |[_, last]| last);
     if world.engine.impossible.is_some() { Ok(()) } else { world.inject_faults(event, fault).await }
 }
 

@@ -60,7 +60,14 @@ pub(crate) fn check(observation: &Observation) -> Checked {
     }
     checked.fate = checked.pods.values().copied().max().unwrap_or(Fate::NotTried);
     let errors = || checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
-    if let (Some(stall), Some(first)) = (&observation.stall, errors().find(|symptom| symptom.kind.depends_on_time())) {
+    // No stall makes a master refuse a password.
+    let is_refused = |symptom: &Symptom| {
+        matches!(&symptom.kind, SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem) if problem.kind == ProblemKind::ReplicaNotSynced
+            && observation.logs.iter().any(|log| log.pod == problem.pod && log.ends_with_refused_login()))
+    };
+    if let (Some(stall), Some(first)) =
+        (&observation.stall, errors().find(|symptom| symptom.kind.depends_on_time() && !is_refused(symptom)))
+    {
         checked.undecided = Some(format!("{STALLED} ({stall}), so this is no verdict: {}", first.text));
         checked.stalled = true;
     } else if checked.fate <= Fate::Waits && (checked.acknowledged == 0 || observation.faults.is_empty()) {

@@ -27,6 +27,7 @@ impl Observation {
         let (window, is_last) = (self.window(fault), fault + 1 == self.faults.len());
         let of_shard = |shard: &Shard| {
             let (mut total, mut previous, mut failed) = (0, None::<&Writes>, false);
+            let mut resumed_ms = None;
             for writes in &shard.writes {
                 if matches!(writes.outcome, WriteOutcome::Failed(_)) {
                     failed = true;
@@ -36,9 +37,11 @@ impl Observation {
                     previous.filter(|previous| (failed || previous.server != writes.server) && window.contains(&writes.from_ms))
                 {
                     total += writes.from_ms.saturating_sub(previous.until_ms);
+                    resumed_ms = Some(writes.from_ms);
                 }
                 (previous, failed) = (Some(writes), false);
             }
+            total += self.skipped_until_ms.zip(resumed_ms).map_or(0, |(due_ms, resumed_ms)| due_ms.saturating_sub(resumed_ms));
             let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
             (previous.is_some() && (recovered || !failed || !is_last)).then_some(total)
         };

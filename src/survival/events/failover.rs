@@ -18,7 +18,11 @@ pub(super) const SPEC: Spec = Spec {
     name: "failover",
     help: "The master crashes and stays away until a replica takes over, twice; then a master freezes and resumes. A replica may be deleted between the crashes.",
     compose: Some("failover"),
-    traits: Traits { master: Some(Master::Down), last_fault: Some(|run| Box::pin(freeze_master(run))), ..Traits::NONE },
+    traits: Traits {
+        master: Some(Master::Down),
+        parts: Some([|run| Box::pin(async { crash_twice(run).await.map(drop) }), |run| Box::pin(freeze_master(run))]),
+        ..Traits::NONE
+    },
     needs: Needs::Replicas,
     destroys: Destroys::Pod,
     graceful: false,
@@ -27,16 +31,16 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 async fn inject(run: &Run) -> Result {
-    let leave_out = |faults: &str| run.observation.borrow_mut().faults_left_out = Some(faults.into());
+    if crash_twice(run).await? && run.recover(0).await? { freeze_master(run).await } else { Ok(()) }
+}
+
+/// The second crash shows what the first one left behind, such as dead Sentinels that still count. Returns whether both had a failover.
+async fn crash_twice(run: &Run) -> Result<bool> {
     if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run).await? {
-        leave_out("the second crash and the freeze after it");
-    // The second crash shows what the first one left behind, such as dead Sentinels that still count.
-    } else if !crash_master(run).await? || !run.recover(0).await? {
-        leave_out("the freeze after the second crash");
-    } else {
-        freeze_master(run).await?;
+        run.observation.borrow_mut().faults_left_out = Some("the second crash".into());
+        return Ok(false);
     }
-    Ok(())
+    crash_master(run).await
 }
 
 async fn freeze_master(run: &Run) -> Result {

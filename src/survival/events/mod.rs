@@ -95,8 +95,8 @@ pub(crate) struct Traits {
     pub(crate) master: Option<Master>,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) fills: Option<Fills>,
-    /// The last of several faults by itself. The earlier ones replace pods, and may heal what only a pod of the first start has.
-    pub(crate) last_fault: Option<Inject>,
+    /// The first faults and the last one, for a deployment each. The first ones replace pods, and may heal what only a pod of the first start has.
+    pub(crate) parts: Option<[Inject; 2]>,
     /// The settings that decide the result. `gate` runs an event on request if a change touches them.
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
@@ -108,7 +108,7 @@ impl Traits {
         master: None,
         replacement: None,
         fills: None,
-        last_fault: None,
+        parts: None,
         decided_by: |_, _| Value::Null,
     };
 }

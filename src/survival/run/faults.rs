@@ -20,6 +20,8 @@ use std::{
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
 const TILT_MS: u64 = 90_000;
+/// How long Sentinels that lack the votes get to log their attempt.
+const LAST_VOTE_MS: u64 = 3000;
 
 impl Run {
     pub(crate) fn target(&self) -> &dyn Target {
@@ -110,6 +112,11 @@ impl Run {
                 (detection, true) => since + detection + 1000,
                 _ => since + self.timeouts.election(view),
             });
+            let is_away = |member: &Member| member.uid == old.uid && view.sentinels().all(|(other, _)| other.uid != old.uid);
+            let voters = before.sentinels().filter(|(member, _)| !is_away(member)).count() as u64;
+            let is_lost = view.monitors().next().is_some()
+                && view.monitors().all(|(_, monitor)| monitor.flags.contains("s_down") && monitor.votes_needed() > voters);
+            let until = if is_lost { until.min(since + self.timeouts.detection + LAST_VOTE_MS) } else { until };
             if promoted.is_none() && view.at_ms < until {
                 return Ok(self.awaiting(format!("a replica to take over from {}", old.pod), until));
             }

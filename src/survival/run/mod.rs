@@ -11,6 +11,7 @@ mod group;
 mod info;
 mod inject;
 mod logs;
+mod pace;
 mod probes;
 mod restore;
 mod rollout;
@@ -43,6 +44,7 @@ use crate::{
 };
 pub(crate) use clients::Data;
 pub(super) use fill::{Filled, Save};
+use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, unmet_need};
 pub(crate) use inject::{FaultKind, Victim, ping_from};
 pub(crate) use scenario::Goal;
@@ -155,6 +157,10 @@ impl Run {
         run.drop_unrelated()?;
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();
+        if run.view().topology() == Topology::Sentinel {
+            run.settle(&mut progress, 0, |problem| problem.kind != ProblemKind::SentinelWithoutPeers).await?;
+            run.hasten_discovery().await?;
+        }
         let before = run.settle(&mut progress, 0, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
@@ -171,7 +177,9 @@ impl Run {
     }
 
     /// Injects the event while clients write, and undoes what an administrator would have to undo.
-    pub(crate) async fn inject(&self, event: Event, faults: super::events::Inject, tries_connections: bool) -> Result {
+    ///
+    /// `is_alone` says that no other step of the scenario injects or measures anything.
+    pub(crate) async fn inject(&self, event: Event, faults: super::events::Inject, is_alone: bool) -> Result {
         self.observation.borrow_mut().set_event(event);
         if let Some(reason) = self.obstacle_to(event) {
             self.skip(reason);
@@ -179,8 +187,11 @@ impl Run {
         }
         self.start_clients().await?;
         // The connections are those of the new manifests.
-        if tries_connections && !event.changes_manifests() {
+        if is_alone && !event.changes_manifests() {
             Box::pin(self.try_connections()).await?;
+        }
+        if is_alone {
+            self.target().skip_waits(self.skip_after(event));
         }
         faults(self).await
     }
@@ -223,6 +234,7 @@ impl Run {
             } else {
                 self.await_recovery().await?;
             }
+            self.observation.borrow_mut().skipped_until_ms = self.skipped_until_ms();
             let earlier;
             (earlier, lost) = self.read_back().await?;
             lost.add(&earlier);
@@ -319,21 +331,27 @@ impl Run {
 
     /// Polls until no problem that `counts` is left, or until none of them can go away any more.
     async fn settle(&self, progress: &mut Progress, steady_ms: u64, counts: impl Fn(&Problem) -> bool) -> Result<Settling> {
+        Box::pin(self.settle_dyn(progress, steady_ms, &counts)).await
+    }
+
+    /// Compiled once for all callers.
+    async fn settle_dyn(&self, progress: &mut Progress, steady_ms: u64, counts: &dyn Fn(&Problem) -> bool) -> Result<Settling> {
         let (began, mut polls_past_deadline) = (self.deployment.now_ms(), 0);
         self.watch(async |view| {
             progress.record(view);
             let mut problems = view.problems(&self.expected);
-            problems.retain(&counts);
+            problems.retain(counts);
             if problems.is_empty() {
                 problems.extend(self.client_problem(view, began));
             }
-            let steady_at = progress.changed_ms + steady_ms;
+            let steady_at = progress.changed_ms + self.steady_window(view, steady_ms);
             if problems.is_empty() && view.at_ms < steady_at {
                 if !progress.is_flapping() {
                     return Ok(self.awaiting("the failure timeout to pass without a change of roles", steady_at));
                 }
                 problems.push(Problem::of(ProblemKind::NoMaster, &Default::default(), format!("the roles keep changing: {view}")));
             }
+            self.find_refused_logins(progress, view, &problems).await;
             if let Some((what, until)) = progress.awaited(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
                 return Ok(self.awaiting(what, until));
@@ -373,7 +391,12 @@ impl Run {
     }
 
     /// Asks every member once.
-    pub(crate) async fn poll(&self) -> Result<View> {
+    pub(crate) fn poll(&self) -> LocalBoxFuture<'_, Result<View>> {
+        // Nearly every step awaits this. Without the box, each of their futures would contain it.
+        Box::pin(self.poll_and_record())
+    }
+
+    async fn poll_and_record(&self) -> Result<View> {
         let view = self.deployment.poll().await?;
         self.latest.replace(view.clone());
         if self.has_faults() {

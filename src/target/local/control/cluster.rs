@@ -14,7 +14,7 @@ use crate::{
     image::Pull,
     manifest::{ImageRef, ObjectKey},
     target::{
-        TargetError,
+        Skip, TargetError,
         links::Cuts,
         local::runtime::{Isolation, Names, Network, storage},
     },
@@ -52,11 +52,18 @@ pub(super) struct Cluster {
     pub(super) polls_memory: CancellationToken,
     /// New volumes are in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
+    pub(super) skip: Mutex<Skip>,
+    /// See [`crate::target::Target::skipped_until`].
+    pub(super) skipped_until: Mutex<Option<std::time::Instant>>,
     /// What the network drops by policies; held while it learns of a change.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
 
 impl Cluster {
+    pub(super) fn skips_waits(&self) -> Skip {
+        *self.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
     /// Pulls the images of a pod, each by its policy, where this run has registries.
     pub(super) async fn fetch_images(&self, pod: &Value) {
         for container in ["/initContainers", "/containers"].into_iter().flat_map(|field| json::list(pod, field)) {
@@ -86,6 +93,8 @@ impl Cluster {
             isolations: sync::Mutex::default(),
             polls_memory: CancellationToken::new(),
             resizable_volumes: AtomicBool::default(),
+            skip: Mutex::default(),
+            skipped_until: Mutex::default(),
             options,
         };
         cluster.furnish(&names).map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;

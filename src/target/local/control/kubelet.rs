@@ -2,6 +2,7 @@
 
 mod backoff;
 mod container;
+mod early;
 mod environment;
 mod fields;
 mod pod;

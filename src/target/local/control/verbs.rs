@@ -324,6 +324,15 @@ impl Target for LocalTarget {
         Ok(())
     }
 
+    fn skip_waits(&self, skip: crate::target::Skip) {
+        *self.cluster.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = skip;
+        *self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = None;
+    }
+
+    fn skipped_until(&self) -> Option<std::time::Instant> {
+        *self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
         self.cluster.resizable_volumes.store(true, Ordering::Relaxed);
         Ok(())

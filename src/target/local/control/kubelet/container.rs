@@ -15,11 +15,12 @@ use super::{
     start,
     status::{Container, Ended, State},
 };
-use crate::wait::pause;
+use crate::{target::Skip, wait::pause};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// What a container is to its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,8 +99,15 @@ impl Worker {
             status.enter(State::Waiting { reason: "CrashLoopBackOff".into(), message });
         });
         self.record_event(Level::Warning, "BackOff", &format!("Back-off restarting failed container {name} in pod {long}"));
+        let wait = async {
+            // A part remains, because the container may be waiting for another pod.
+            pause((ready - now) / 4).await;
+            if self.cluster.skips_waits() != Skip::ProbesAndBackOffs {
+                pause(ready.saturating_duration_since(Instant::now())).await;
+            }
+        };
         tokio::select! {
-            () = pause(ready - now) => true,
+            () = wait => true,
             _ = stop.wait_for(Option::is_some) => false,
         }
     }
@@ -217,10 +225,17 @@ impl Worker {
                 deadline = stopped(stop) => self.end(spec, running, deadline, Some(stop)).await,
             };
         }
+        let early = CancellationToken::new();
+        let skip = async {
+            if self.becomes_ready_early(spec, running, started).await {
+                early.cancel();
+            }
+            std::future::pending().await
+        };
         let life = async {
             tokio::select! {
                 exit = running.wait() => exit,
-                (kind, probe) = self.until_unhealthy(spec, running, started) => {
+                (kind, probe) = self.until_unhealthy(spec, running, started, &early) => {
                     self.record_event(Level::Normal, "Killing", &format!("Container {name} failed {kind} probe, will be restarted"));
                     let own = number(probe, "/terminationGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
                     let grace = own.unwrap_or_else(|| self.grace()).max(LEAST_GRACE);
@@ -234,7 +249,8 @@ impl Worker {
         };
         tokio::select! {
             exit = life => exit,
-            exit = self.keep_readiness(spec, running, started) => exit,
+            exit = skip => exit,
+            exit = self.keep_readiness(spec, running, started, &early) => exit,
         }
     }
 

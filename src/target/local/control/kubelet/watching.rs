@@ -13,29 +13,36 @@ use crate::wait::pause;
 use serde_json::Value;
 use std::{future::pending, time::Duration};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// Within this time of its start a kubelet reports a container as running.
-const FIRST_REPORT: Duration = Duration::from_secs(1);
+pub(super) const FIRST_REPORT: Duration = Duration::from_secs(1);
 /// Between the first two looks; doubled from look to look.
 const FIRST_NAP: Duration = Duration::from_millis(10);
 
 impl Worker {
     /// Resolves when startup or liveness give the container up: which of them, and its probe.
-    pub(super) async fn until_unhealthy<'a>(&self, spec: &'a Value, running: &Running, started: Instant) -> (&'static str, &'a Value) {
+    pub(super) async fn until_unhealthy<'a>(
+        &self,
+        spec: &'a Value,
+        running: &Running,
+        started: Instant,
+        early: &CancellationToken,
+    ) -> (&'static str, &'a Value) {
         let name = text(spec, "/name");
         if let Some(startup) = given(spec, "startupProbe")
-            && !self.starts(spec, startup, running, started).await
+            && early.run_until_cancelled(self.starts(spec, startup, running, started)).await == Some(false)
         {
             return ("startup", startup);
         }
         let without_readiness = given(spec, "readinessProbe").is_none();
-        self.change(name, |status| (status.started, status.ready) = (true, without_readiness));
+        self.change(name, |status| (status.started, status.ready) = (true, without_readiness || early.is_cancelled()));
         let Some(liveness) = given(spec, "livenessProbe") else { return pending().await };
         let rhythm = Rhythm::of(liveness);
         let mut row = Row::default();
         let mut next = started + first_tick(rhythm);
         loop {
-            pause(next.saturating_duration_since(Instant::now())).await;
+            tick(next, rhythm, early).await;
             let begun = Instant::now();
             if let Some(success) = self.run_probe("Liveness", spec, liveness, rhythm, running).await
                 && row.add(success, rhythm) == Some(false)
@@ -84,7 +91,7 @@ impl Worker {
     }
 
     /// Keeps the container's readiness as its probe finds it; never resolves.
-    pub(super) async fn keep_readiness(&self, spec: &Value, running: &Running, started: Instant) -> Exit {
+    pub(super) async fn keep_readiness(&self, spec: &Value, running: &Running, started: Instant, early: &CancellationToken) -> Exit {
         let name = text(spec, "/name");
         let Some(readiness) = given(spec, "readinessProbe") else { return pending().await };
         let rhythm = Rhythm::of(readiness);
@@ -101,7 +108,7 @@ impl Worker {
             self.change(name, |status| status.ready = true);
         }
         loop {
-            pause(next.saturating_duration_since(Instant::now())).await;
+            tick(next, rhythm, early).await;
             let begun = Instant::now();
             if let Some(success) = self.run_probe("Readiness", spec, readiness, rhythm, running).await
                 && let Some(ready) = row.add(success, rhythm)
@@ -112,7 +119,7 @@ impl Worker {
         }
     }
 
-    async fn found(&self, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Found {
+    pub(super) async fn found(&self, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Found {
         let Some(sandbox) = self.sandbox.get() else { return Found::Unknown("the pod has no sandbox".into()) };
         probe::run_probe(probe, spec, &self.cluster.network, sandbox.address(), running, rhythm.timeout).await
     }
@@ -134,12 +141,19 @@ impl Worker {
     }
 }
 
-fn given<'a>(spec: &'a Value, name: &str) -> Option<&'a Value> {
+/// Waits for the next run of a probe. A container that became ready `early` counts as older than all delays.
+async fn tick(next: Instant, rhythm: Rhythm, early: &CancellationToken) {
+    let left = || next.saturating_duration_since(Instant::now());
+    early.run_until_cancelled(pause(left())).await;
+    pause(left().min(rhythm.period)).await;
+}
+
+pub(super) fn given<'a>(spec: &'a Value, name: &str) -> Option<&'a Value> {
     spec.get(name).filter(|probe| !probe.is_null())
 }
 
 /// The kubelet looks at whole periods, and not before the delay.
-fn first_tick(rhythm: Rhythm) -> Duration {
+pub(super) fn first_tick(rhythm: Rhythm) -> Duration {
     let periods = rhythm.delay.as_secs().div_ceil(rhythm.period.as_secs().max(1)).max(1);
     rhythm.period * u32::try_from(periods).unwrap_or(1)
 }
