@@ -2,9 +2,18 @@
 #
 #   docker run --rm --privileged -v "$PWD:/work" redis-conformance verify k8s
 #
-# The build context is a folder that holds the program, built for the glibc of Debian 13 or older:
+# In a checkout:
 #
-#   cargo build --profile dist && docker build --tag redis-conformance --file Dockerfile target/dist
+#   docker build --tag redis-conformance .
+#
+# `--build-context program=DIR` takes the program from DIR instead. It must be built for the glibc of Debian 13 or older.
+FROM rust:1.95-trixie AS build
+COPY . /source
+RUN cargo install --locked --path /source --features docker,kind,k3d --root /built
+
+FROM scratch AS program
+COPY --from=build /built/bin/redis-conformance /
+
 FROM golang:1-trixie AS helm
 RUN CGO_ENABLED=0 go install helm.sh/helm/v4/cmd/helm@v4.2.0
 
@@ -15,6 +24,6 @@ RUN apt-get update -q \
  && git config --system safe.directory /work \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=helm /go/bin/helm /usr/local/bin/
-COPY redis-conformance /usr/local/bin/
+COPY --from=program /redis-conformance /usr/local/bin/
 WORKDIR /work
 ENTRYPOINT ["redis-conformance"]

@@ -1,11 +1,12 @@
-//! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where such cases run; it runs nothing.
+//! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where such cases run; it runs no scenario.
 
+pub(crate) mod operators;
 mod sharing;
 mod subject;
 
 use crate::{
     evidence::slug,
-    manifest::Roles,
+    manifest::{Object, Roles},
     mutants::Mutant,
     spec::{BUILT_IN, Scenario},
     survival::{events::Needs, run::unmet_need},
@@ -43,6 +44,22 @@ pub trait Provider: Send + Sync {
     /// Whether all places are on one cluster, so that a case that needs it for itself waits for all others.
     fn is_shared(&self) -> bool {
         false
+    }
+
+    /// Installs an operator for the whole run, and waits until it runs. Returns a remark if it was left out.
+    ///
+    /// # Errors
+    /// It does not start; the error has its log.
+    async fn install_operator(&self, _objects: &[Object]) -> anyhow::Result<Option<String>> {
+        anyhow::bail!("an operator needs a cluster")
+    }
+
+    /// The last lines of the operators that the run has installed.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    async fn operator_log(&self) -> Result<Option<String>, TargetError> {
+        Ok(None)
     }
 
     /// What anything may take for which no manifest and no document gives a time, such as a start beyond its probes.

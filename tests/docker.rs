@@ -30,12 +30,14 @@ static READY: Mutex<bool> = Mutex::new(false);
 fn ready() -> MutexGuard<'static, bool> {
     let mut ready = READY.lock().unwrap_or_else(PoisonError::into_inner);
     if !*ready {
-        let id = || docker(&["image", "ls", "--quiet", "--no-trunc", IMAGE]);
-        let before = id();
-        load(IMAGE);
-        if !before.is_empty() && before != id() {
-            docker(&["image", "rm", before.trim()]);
+        // The image of an earlier build has another program. The first run builds it again.
+        if !docker(&["image", "ls", "--quiet", IMAGE]).is_empty() {
+            docker(&["image", "rm", "--force", IMAGE]);
         }
+        let evidence = tempfile::tempdir().expect("a folder");
+        succeeds(
+            program(&["verify", "k8s/mcp/base", "--target", "docker", "--event", "container-killed", "--evidence"]).arg(evidence.path()),
+        );
         *ready = true;
     }
     ready

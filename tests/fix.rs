@@ -252,3 +252,15 @@ fn a_rollout_may_empty_only_a_cache_that_the_user_calls_one(#[case] config: &str
     let (_, fixed) = report(folder.path(), "fix . --event node-rebooted --write");
     assert_eq!(fixed["fixes"][0]["applied"], is_safe, "{fixed:#}");
 }
+
+#[test]
+fn changes_that_were_tried_with_few_events_end_with_the_results_of_all() {
+    let one = REDIS.replace("--appendonly", "--apendonly");
+    let other =
+        one.replace("name: redis}", "name: other}").replace("app: redis", "app: other").replace("claimName: data", "claimName: other");
+    let folder = folder(&format!("{one}---\n{other}"));
+    let (exit, fixed) = report(folder.path(), "fix . --event container-killed,pod-deleted,rollout --write");
+    let results = fixed["after"]["survival"].as_array().into_iter().flatten().filter_map(|redis| redis["results"].as_object()).flatten();
+    let kept = results.filter(|(_, result)| result["fate"] == "keeps").count();
+    assert_eq!((exit, kept, read(&folder).contains("--apendonly")), (0, 6, false), "{fixed:#}");
+}

@@ -214,6 +214,7 @@ fn a_volume_at_etc_does_not_hide_the_resolver() {
 #[test]
 fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {
     let (report, exit) = verify(include_str!("../fixtures/survival/monitor-by-name/redis.yaml"), &["--event", "failover"]);
-    let crashes = report["survival"][0]["results"]["failover"]["failovers"].as_array().map(Vec::len);
+    let crashes = report["survival"][0]["results"]["failover"]["failovers"].as_array();
+    let crashes = crashes.map(|faults| faults.iter().filter(|fault| fault["fault"].to_string().contains("crashes")).count());
     assert_eq!((report["findings"][0]["id"].as_str(), crashes, exit), (Some("replica-follows-old-master"), Some(1), Some(1)), "{report:#}");
 }

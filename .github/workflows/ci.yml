@@ -13,7 +13,7 @@ concurrency:
   group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
-  # There every run goes to Docker, and the program is only its client.
+  # There every run goes to Docker or a cluster, and the program is only its client.
   macos:
     runs-on: macos-15
     timeout-minutes: 30
@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - run: |
           rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 check --locked --features docker
+          cargo +1.95 check --locked --all-features --bins --test kind
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

@@ -67,7 +67,7 @@ jobs:
           mkdir program
           tar -xzf archives/*.tar.gz -C program --strip-components=1
           image=ghcr.io/${GITHUB_REPOSITORY,,}:${TAG#v}-$ARCH
-          docker build --file Dockerfile --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag "$image" program
+          docker build --build-context program=program --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag "$image" .
           docker run --rm --privileged "$image" doctor
           # No stand-in can pass this.
           docker run --rm --privileged "$image" images pull redis:7-alpine

@@ -3,7 +3,8 @@
 use crate::{
     config::Config,
     manifest::{
-        ManifestError, ManifestSet, Object, Place, Releases, Roles, applications::Applications, compose, neighbourhood, roles::ContainerId,
+        ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested, applications::Applications, compose, neighbourhood,
+        roles::ContainerId,
     },
     spec::System,
     target::WithoutProgram,
@@ -75,7 +76,9 @@ pub struct Subject {
     old: Option<OldManifests>,
     supplied: OnceCell<Rendered>,
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
-    releases: OnceLock<Releases>,
+    releases: OnceLock<Arc<Releases>>,
+    /// Replaces the list of `releases`, once operators have run.
+    untested: Option<Vec<Untested>>,
     remarks: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<Crash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
@@ -99,7 +102,26 @@ impl Subject {
 
     /// The same, with the user's config file.
     pub(crate) fn configured(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config) -> Arc<Self> {
+        Arc::new(Self::unrendered(system, with, old, config))
+    }
+
+    /// The same system with these sets in place of what its files hold.
+    pub(super) fn with_sets(&self, set: ManifestSet, old_set: Option<ManifestSet>, untested: Vec<Untested>) -> Arc<Self> {
+        let old = self.old.clone().map(|old| OldManifests { is_supplied: true, ..old });
+        let rendered = old.iter().zip(old_set).map(|(old, set)| (old.path.clone(), Ok(Arc::new(set)))).collect();
         Arc::new(Self {
+            supplied: OnceCell::from(Ok(Arc::new(set))),
+            rendered: Mutex::new(rendered),
+            releases: self.releases.clone(),
+            untested: Some(untested),
+            remarks: BTreeSet::from_iter(self.remarks()).into(),
+            ..Self::unrendered(self.system.clone(), self.with.clone(), old, self.config.clone())
+        })
+    }
+
+    fn unrendered(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config) -> Self {
+        Self {
+            untested: None,
             system,
             config,
             with,
@@ -113,7 +135,7 @@ impl Subject {
             weight: OnceCell::new(),
             needed: OnceCell::new(),
             applications: OnceCell::new(),
-        })
+        }
     }
 
     /// Something that the reader must know of the system as a whole; said once, however many scenarios see it.
@@ -195,17 +217,21 @@ impl Subject {
 
     /// What Redis needs of the manifests that run before an upgrade; `None` if none were named.
     pub(crate) async fn old(&self) -> Option<Rendered> {
+        Some(self.old_as_written().await?.map(|set| Arc::new(set.relevant(&Roles::of(&set)).set)))
+    }
+
+    pub(super) async fn old_as_written(&self) -> Option<Result<ManifestSet, Arc<ManifestError>>> {
         let OldManifests { path, is_supplied } = self.old.as_ref()?;
-        let needed = async {
+        let whole = async {
             let mut set = self.render(path).await?.as_ref().clone();
             for path in self.with.iter().filter(|_| !is_supplied) {
                 let with = self.render(path).await?;
                 set.objects.retain(|object| with.get(&object.key()).is_none());
                 set.objects.extend(with.objects.iter().cloned());
             }
-            Ok(Arc::new(set.relevant(&Roles::of(&set)).set))
+            Ok(set)
         };
-        Some(needed.await)
+        Some(whole.await)
     }
 
     /// Whether the set that is applied was made from a Docker Compose file.
@@ -261,7 +287,12 @@ impl Subject {
 
     /// What became of the releases of the system's manifests, once they are rendered.
     pub(crate) fn releases(&self) -> Option<&Releases> {
-        self.releases.get()
+        self.releases.get().map(Arc::as_ref)
+    }
+
+    /// What may be a Redis and cannot run.
+    pub(crate) fn untested(&self) -> &[Untested] {
+        self.untested.as_ref().or(self.releases().map(|releases| &releases.untested)).map_or(&[], Vec::as_slice)
     }
 
     /// A set given by its path.
@@ -284,7 +315,7 @@ impl Subject {
     fn keep_releases(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) -> Rendered {
         let (set, releases) = loaded.map_err(Arc::new)?;
         if path == self.system.manifests {
-            self.releases.get_or_init(|| releases);
+            self.releases.get_or_init(|| Arc::new(releases));
         }
         Ok(Arc::new(set))
     }

@@ -7,7 +7,7 @@ use super::{
     what::What,
 };
 use crate::{
-    case::{Case, Provider},
+    case::{Case, Provider, operators},
     config::Config,
     evidence::{Clock, Store, run_id},
     report::{Event, Purpose, Run, same_redis},
@@ -62,7 +62,7 @@ impl Session {
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
         let mut session = Self { id, clock, subjects: Subjects::default(), runner, runtime, progress: Some(progress), cancel };
-        if let Err(problem) = session.read_manifests(what, config).and_then(|()| session.prepare()) {
+        if let Err(problem) = session.read_manifests(what, config).and_then(|()| session.prepare(what)) {
             // The progress thread uses the runtime, which ends with the session.
             session.finish();
             return Err(problem);
@@ -92,17 +92,20 @@ impl Session {
     }
 
     /// Gets ready what all cases share; what is there of it when that fails, or is interrupted, is taken back.
-    fn prepare(&self) -> Result<(), Problem> {
+    fn prepare(&mut self, what: &What) -> Result<(), Problem> {
         if self.subjects.all.is_empty() {
             return Ok(());
         }
         let provider = &self.runner.provider;
-        let prepared = self.runtime.block_on(async {
-            tokio::select! {
-                prepared = provider.prepare(&self.id, self.folder()) => prepared,
-                () = self.cancel.cancelled() => Ok(()),
+        let (store, trees) = (&self.runner.store, Vec::from_iter(what.selection().with.into_iter().chain(what.selection().manifests())));
+        let prepare = Box::pin(async {
+            provider.prepare(&self.id, store.folder()).await?;
+            for subject in self.subjects.all.iter_mut().filter(|_| !what.place.is_local()) {
+                *subject = operators::resolve(subject, provider.as_ref(), &trees, store.redactor()).await?;
             }
+            anyhow::Ok(())
         });
+        let prepared = self.runtime.block_on(self.cancel.run_until_cancelled(prepare)).unwrap_or(Ok(()));
         prepared.map_err(|error| match self.runtime.block_on(provider.finish()) {
             Ok(()) => error.into(),
             Err(left) => error.context(format!("{left:#}")).into(),

@@ -185,7 +185,7 @@ impl Verify {
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
         for subject in &session.subjects.all {
-            verdict.add_untested(&subject.system.name, subject.releases().map_or(&[], |releases| &releases.untested));
+            verdict.add_untested(&subject.system.name, subject.untested());
         }
         verdict.remarks.extend(crowded(&verdict));
         let took = session.finish();

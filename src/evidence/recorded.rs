@@ -384,8 +384,8 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.inner.skip_waits(skip);
     }
 
-    fn skipped_until(&self) -> Option<std::time::Instant> {
-        self.inner.skipped_until()
+    fn skipped_until(&self, pod: &ObjectKey) -> Option<std::time::Instant> {
+        self.inner.skipped_until(pod)
     }
 
     fn host(&self, name: &str) -> String {

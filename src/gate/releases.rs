@@ -13,6 +13,8 @@ pub(super) struct Seen {
     declared: BTreeSet<[String; 4]>,
     /// Why something cannot run, by its subject and fingerprint.
     untested: BTreeMap<(String, String), String>,
+    /// The resources that an operator runs on the target.
+    operated: BTreeSet<String>,
     /// The releases that mention no Redis and cannot be rendered: their set, and why.
     pub(super) left_out: Vec<(String, String)>,
     /// The charts and values files that they use.
@@ -20,14 +22,16 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    pub(super) fn of<'r>(sets: impl Iterator<Item = (&'r String, &'r Releases)>) -> Self {
+    pub(super) fn of<'r>(sets: impl Iterator<Item = (&'r String, &'r Releases)>, runs_operators: bool) -> Self {
         let mut seen = Self::default();
         for (set, releases) in sets {
             seen.declared
                 .extend(releases.declared.iter().cloned().map(|(name, subject, fingerprint)| [set.clone(), name, subject, fingerprint]));
             seen.used.extend(releases.used.iter().cloned());
             let sentence = |untested: &Untested| format!("{}: {} was not tested: {}", untested.place, untested.subject, untested.reason);
-            seen.untested.extend(releases.untested.iter().map(|one| ((one.subject.clone(), one.fingerprint.clone()), sentence(one))));
+            let (operated, untested): (Vec<_>, Vec<_>) = releases.untested.iter().partition(|one| one.needs_operator && runs_operators);
+            seen.operated.extend(operated.into_iter().map(|one| one.subject.clone()));
+            seen.untested.extend(untested.into_iter().map(|one| ((one.subject.clone(), one.fingerprint.clone()), sentence(one))));
             seen.left_out.extend(releases.left_out.iter().map(|one| (set.clone(), sentence(one))));
         }
         seen
@@ -43,7 +47,7 @@ impl Seen {
 
     /// Whether a set has dealt with this release or resource.
     pub(super) fn knows(&self, subject: &str) -> bool {
-        self.is_untested(subject) || self.declared.iter().any(|[_, _, known, _]| known == subject)
+        self.is_untested(subject) || self.operated.contains(subject) || self.declared.iter().any(|[_, _, known, _]| known == subject)
     }
 
     /// The names of the releases that differ in the other version.

@@ -167,16 +167,23 @@ impl Version {
         let subjects: Vec<Result<Option<Arc<Subject>>, Problem>> = names.iter().map(subject).collect();
         let loaded: Vec<_> = subjects.iter().map(|subject| subject.as_ref().ok().cloned().flatten()).collect();
         let states = names.iter().zip(subjects).map(async |(name, subject)| match subject? {
-            Some(subject) => self.state(&subject, self.candidates.get(name), &images).await,
+            Some(subject) => self.state(&subject, self.candidates.get(name), &images, !what.is_local).await,
             None => Ok(None),
         });
         let states = runtime.block_on(stream::iter(states).buffered(AT_ONCE).collect());
         self.confinement = trust::replace(None);
-        self.seen = Seen::of(names.iter().zip(&loaded).filter_map(|(name, subject)| Some((name, subject.as_ref()?.releases()?))));
+        self.seen =
+            Seen::of(names.iter().zip(&loaded).filter_map(|(name, subject)| Some((name, subject.as_ref()?.releases()?))), !what.is_local);
         Ok(states)
     }
 
-    async fn state(&self, subject: &Subject, candidate: Option<&Candidate>, images: &str) -> Result<Option<State>, Problem> {
+    async fn state(
+        &self,
+        subject: &Subject,
+        candidate: Option<&Candidate>,
+        images: &str,
+        runs_operators: bool,
+    ) -> Result<Option<State>, Problem> {
         let System { name, manifests, .. } = &subject.system;
         if let Some(candidate) = candidate {
             subject.take(manifests, candidate.load().await.loaded).await;
@@ -188,10 +195,17 @@ impl Version {
             Err(error) => return Err(anyhow::Error::new(error).into()),
         };
         let roles = Roles::of(&whole);
-        if roles.redis.is_empty() {
+        let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(&whole)).collect();
+        if roles.redis.is_empty() && resources.is_empty() {
             return Ok(None);
         }
-        let (needed, applications) = (whole.relevant(&roles), subject.applications().await);
+        let (mut needed, applications) = (whole.relevant(&roles), subject.applications().await);
+        for object in resources.iter().flat_map(|resource| crate::manifest::operator::named_by(resource, &whole.objects).chain([*resource]))
+        {
+            if needed.set.get(&object.key()).is_none() {
+                needed.set.objects.push(object.clone());
+            }
+        }
         // Promises are compared with their places in the feature: a change there runs them.
         let hashes = format!("{:?}{:?}", needed.set.hashes(), subject.upgraded().await.map(|set| set.hashes()));
         let content = format!("{hashes}{:?}{images}{}", subject.system.documents, applications.fingerprint());
@@ -208,7 +222,7 @@ impl Version {
             .map(|(place, words)| format!("{place}: {words}"));
         let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
         let claims = redis.iter().flat_map(|key| claims(&whole, key)).collect();
-        let redis = redis.into_iter().map(ToString::to_string).collect();
+        let redis = redis.into_iter().map(ToString::to_string).chain(resources.iter().map(|resource| resource.key().to_string())).collect();
         let text = |path: &PathBuf| path.display().to_string();
         let paths: Vec<String> = candidate.map_or_else(|| vec![text(manifests)], |candidate| candidate.paths.iter().map(text).collect());
         let with: Vec<String> =

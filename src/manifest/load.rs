@@ -219,7 +219,7 @@ impl Loader {
         };
         let mut set = ManifestSet::default();
         set.remark(Place::of_file(files::normal(chart)), format!("this chart is left out: {error}"));
-        let untested = || Untested { subject, place, fingerprint: words.clone(), reason: words };
+        let untested = || Untested { needs_operator: false, subject, place, fingerprint: words.clone(), reason: words };
         self.releases.untested.extend(has_redis_below(chart).then(untested));
         self.refused.get_or_insert(error);
         Ok(set)

@@ -23,6 +23,7 @@ mod kustomize;
 mod load;
 mod object;
 mod objects;
+pub(crate) mod operator;
 mod origin;
 mod plan;
 #[doc(hidden)]

@@ -139,6 +139,11 @@ impl<'s> Needed<'s> {
         let Some(workload) = Workload::of(object) else { return };
         let namespace = key.namespace.as_str();
         self.take("Namespace", "", namespace);
+        if let Some(resource) = object.made_for().and_then(|resource| self.take(&resource.kind, namespace, &resource.name)) {
+            for named in super::operator::named_by(resource, &self.set.all.objects) {
+                self.take(named.kind(), namespace, named.name());
+            }
+        }
         self.take("Service", namespace, text(&object.json, "/spec/serviceName"));
         let Some(pod) = object.at(&workload.pod_spec()) else { return };
         self.take("ServiceAccount", namespace, text(pod, "/serviceAccountName"));

@@ -58,8 +58,9 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
     configuration::complete(&mut draft);
     named::complete(&mut draft);
     group::check(&mut draft);
-    // Of an operator's objects only what it would make was of use.
-    draft.set.objects.retain(|object| is_built_in(object.api_version()));
+    // Of an operator's objects only what it would make was of use, unless that operator runs.
+    let operated: Vec<ObjectKey> = draft.set.objects.iter().filter_map(Object::made_for).collect();
+    draft.set.objects.retain(|object| is_built_in(object.api_version()) || operated.contains(&object.key()));
     Completed { set: draft.set, remarks: draft.remarks }
 }
 

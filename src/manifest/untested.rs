@@ -16,13 +16,23 @@ pub(crate) struct Untested {
     pub(crate) reason: String,
     /// Changes with what it is made from.
     pub(crate) fingerprint: String,
+    /// It is the resource of an operator, and can run on a cluster.
+    pub(crate) needs_operator: bool,
 }
 
 impl Untested {
     fn of(object: &Object, place: Place, reason: String) -> Self {
         let fingerprint = format!("{:x}", Sha256::digest(object.json.get("spec").unwrap_or(&object.json).to_string()));
         let kind = if object.is_of_compose() { "service" } else { object.kind() };
-        Self { subject: format!("{kind} {}", object.name()), place, reason, fingerprint }
+        Self { subject: format!("{kind} {}", object.name()), place, reason, fingerprint, needs_operator: false }
+    }
+
+    /// Its resource, if it needs an operator.
+    pub(crate) fn resource<'s>(&self, set: &'s ManifestSet) -> Option<&'s Object> {
+        let is_it = |object: &&Object| {
+            self.needs_operator && object.place == self.place && self.subject == format!("{} {}", object.kind(), object.name())
+        };
+        set.objects.iter().find(is_it)
     }
 }
 
@@ -35,10 +45,9 @@ pub(super) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
     let resources =
         set.objects.iter().filter(|object| is_of_an_operator(object) && !set.objects.iter().any(|other| is_owned_by(object, other)));
     let resources = resources.map(|object| {
-        let namespace = Some(object.namespace()).filter(|namespace| !namespace.is_empty()).unwrap_or("default");
-        let export = format!("kubectl get statefulset,deployment,service,configmap,secret,pvc -n {namespace} -o yaml");
-        let reason = format!("it is made by an operator, which does not run here; give the objects that the operator makes: {export}");
-        Untested::of(object, object.place.clone(), reason)
+        let command = format!("redis-conformance verify {} --target kind --with OPERATOR", object.place.file.display());
+        let reason = format!("it is made by an operator, which needs a cluster; with the operator's manifests or chart, run: {command}");
+        Untested { needs_operator: true, ..Untested::of(object, object.place.clone(), reason) }
     });
     resources.chain(set.objects.iter().filter_map(of_another_controller)).collect()
 }

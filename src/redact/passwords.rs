@@ -140,7 +140,11 @@ impl Search {
 
 /// The passwords in a log or a message. Such text is full of sentences about passwords, so plain words do not count.
 pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
-    let lines = text.lines().filter(|line| HINT.is_match(line));
+    // A server in a loop repeats its lines with other time stamps.
+    static STAMP: LazyLock<Regex> = LazyLock::new(|| expression("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
+    let mut seen = std::collections::HashSet::new();
+    let lines =
+        text.lines().filter(move |line| HINT.is_match(line) && seen.insert(&line[STAMP.find(line).map_or(0, |stamp| stamp.end())..]));
     let named = lines.flat_map(|line| candidates(&[line])).filter(|candidate| candidate.confidence > Confidence::None);
     named.map(|candidate| candidate.value).filter(|value| looks_generated(value) && is_literal(value))
 }

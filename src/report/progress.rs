@@ -214,7 +214,7 @@ impl Screen for Progress {
         if lines.is_empty() {
             lines.push("reading the manifests and preparing the target".into());
         }
-        let after = now.duration_since(self.started).as_secs();
+        let after = now.duration_since(self.started).as_secs_f64().round();
         lines.iter().map(|line| format!("{STILL_RUNNING} {after} s: {line}")).collect()
     }
 }

@@ -114,7 +114,9 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
     }
     let confirmed = findings.len();
     for rule in causes::RULES {
-        for warning in (rule.predict)(facts).into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
+        // An operator configures its servers while they run, so their manifests predict nothing.
+        let predictions = if observation.operator.is_some() { Vec::new() } else { (rule.predict)(facts) };
+        for warning in predictions.into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
             let is_known = findings[..confirmed].iter().any(|known| known.id == rule.id && known.subject == warning.subject);
             // At an upgrade the settings that were read are those of the old manifests.
             let is_due = match warning.event {

@@ -21,6 +21,8 @@ pub(crate) struct Observation {
     /// The workload under test: `StatefulSet shop/redis`.
     pub(crate) workload: String,
     pub(crate) topology: Topology,
+    /// The resource for which an operator runs it: `RedisFailover shop/redis`.
+    pub(crate) operator: Option<String>,
     /// Nothing in the manifests forms the Redis Cluster, so the run did.
     pub(crate) formed_cluster: bool,
     /// The name and log of a Job that should have formed it.

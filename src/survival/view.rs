@@ -41,6 +41,9 @@ pub(crate) struct Member {
     pub(crate) ready: bool,
     /// Another container of the pod that cannot start.
     pub(crate) blocked_sidecar: Option<String>,
+    /// Whether an operator's Service for the master selects the pod; `None` if clients use no such Service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) is_selected: Option<bool>,
     pub(crate) terminating: bool,
     /// Restarts of the container and of the pod's init containers.
     pub(crate) restarts: u64,
@@ -199,6 +202,13 @@ impl View {
         self.redis().filter(|(_, redis)| redis.follows.is_some())
     }
 
+    /// A replica that the Service for the master selects, or the master if it is left out.
+    pub(crate) fn misselected(&self) -> Option<&Member> {
+        let replica = self.replicas().find(|(member, _)| member.ready && member.is_selected == Some(true));
+        let is_left_out = self.masters().all(|(member, _)| member.is_selected == Some(false));
+        replica.or(self.masters().next().filter(|_| is_left_out)).map(|(member, _)| member)
+    }
+
     /// Each Sentinel that answers.
     pub(crate) fn sentinels(&self) -> impl Iterator<Item = (&Member, &Sentinel)> {
         self.members.iter().filter_map(|member| match &member.state {
@@ -220,6 +230,11 @@ impl Member {
 
     pub(crate) fn answers(&self) -> bool {
         matches!(self.state, State::Redis(_) | State::Sentinel(_))
+    }
+
+    /// What the Service does with a member of [`View::misselected`].
+    pub(crate) fn selection(&self) -> String {
+        format!("{} {}", if self.is_selected == Some(true) { "selects the replica" } else { "does not select the master" }, self.pod)
     }
 
     /// Whether it is the container of `old` after a restart.

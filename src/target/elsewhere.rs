@@ -85,6 +85,13 @@ pub mod node {
         }
     }
 
+    /// Fails if there is no such process. Its start is not known here, so a later one with its id counts as the same.
+    #[cfg(feature = "kube")]
+    pub(in crate::target) fn start_of_process(pid: u32) -> io::Result<u64> {
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.cast_signed()), None)?;
+        Ok(0)
+    }
+
     /// No run leaves anything here.
     #[must_use]
     pub fn list_stale() -> Vec<PathBuf> {

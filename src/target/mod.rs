@@ -168,17 +168,19 @@ pub enum Kill {
     Kill,
 }
 
-/// The waits of a kubelet that a target may shorten.
+/// What a target that is its own kubelet may leave out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Skip {
-    /// Real time.
-    #[default]
-    Nothing,
+pub struct Skip {
     /// A container is ready as soon as all its probes pass.
-    Probes,
-    /// The same, and a container that crashes restarts sooner.
-    ProbesAndBackOffs,
+    pub(crate) probe_delays: bool,
+    /// A container that crashes restarts sooner.
+    pub(crate) back_offs: bool,
+    /// A frequent readiness probe that passes runs only as often as it must fail in a row.
+    pub(crate) repeated_probes: bool,
+}
+
+impl Skip {
+    pub(crate) const ALL: Self = Self { probe_delays: true, back_offs: true, repeated_probes: true };
 }
 
 /// What `apply` came to.
@@ -337,8 +339,8 @@ pub trait Target: Send + Sync {
     /// From now on these waits are shortened, if the target is its own kubelet.
     fn skip_waits(&self, _skip: Skip) {}
 
-    /// When the last of the containers that became ready early since then would have been ready on a cluster.
-    fn skipped_until(&self) -> Option<std::time::Instant> {
+    /// When the pod would have been ready on a cluster, if it became ready early since then.
+    fn skipped_until(&self, _pod: &ObjectKey) -> Option<std::time::Instant> {
         None
     }
 

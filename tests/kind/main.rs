@@ -9,6 +9,7 @@ mod documents;
 mod existing;
 mod killed;
 mod measures;
+mod operator;
 mod refusals;
 #[path = "../support/report.rs"]
 mod report;
@@ -43,6 +44,12 @@ const ALL: &[Test] = &[
     ("on_kind::an_existing_namespace_is_left_as_it_was", Common(existing::is_lent_a_namespace)),
     ("on_kind::a_refusal_is_reported_in_the_words_of_the_cluster", Common(refusals::are_told)),
     ("on_kind::an_interrupted_run_leaves_nothing", Common(refusals::an_interrupt_leaves_nothing)),
+    ("on_kind::an_operator_in_the_tree_is_found_and_fails_over", Common(operator::fails_over)),
+    ("on_kind::an_operator_that_leaves_a_stale_label_is_named", Common(operator::leaves_a_stale_label)),
+    ("on_kind::an_operator_that_restores_an_empty_master_is_named", Common(operator::restores_an_empty_master)),
+    ("on_kind::an_operator_that_does_not_work_gives_no_verdict", Common(operator::does_not_work)),
+    ("on_kind::an_operator_of_a_killed_run_is_cleaned_up", Common(operator::is_cleaned_up)),
+    ("on_kind::an_operator_rolls_out_the_change_that_gate_tests", Common(operator::is_gated)),
 ];
 
 /// What `--ignored` runs.
@@ -53,6 +60,10 @@ const IGNORED: &[Test] = &[
 ];
 
 fn main() -> ExitCode {
+    if let Ok(mode) = std::env::var("PAIR_OPERATOR") {
+        eprintln!("{:?}", operator::controller::run(&mode));
+        return ExitCode::FAILURE;
+    }
     let options = Arguments { test_threads: Some(1), ..Arguments::from_args() };
     let shared = Arc::new(Mutex::new(None));
     let trial = |&(name, place): &Test| {

@@ -4,6 +4,7 @@ use super::Place;
 use crate::{
     case::Provider,
     config::Config,
+    manifest::Object,
     target::{
         Target, TargetError,
         image::{CLIENT_IMAGE, Programs},
@@ -42,6 +43,13 @@ impl Shared {
         Self { place: place.clone(), keep, programs: Programs::configured(&config.images), state: OnceCell::new() }
     }
 
+    fn cluster(&self) -> Result<&Arc<Cluster>, TargetError> {
+        self.state
+            .get()
+            .and_then(|state| state.cluster.get())
+            .ok_or_else(|| TargetError::broken("using the cluster", anyhow!("there is none")))
+    }
+
     fn source(&self, run: &str, folder: &Path) -> anyhow::Result<Arc<dyn Source>> {
         if let Some(context) = &self.place.context {
             let access = Access { kubeconfig: self.kubeconfig()?, context: context.clone() };
@@ -76,9 +84,15 @@ impl Provider for Shared {
     }
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
-        let cluster = self.state.get().and_then(|state| state.cluster.get());
-        let cluster = cluster.ok_or_else(|| TargetError::broken("using the cluster", anyhow!("there is none")))?;
-        Ok(cluster.scenario(alone).await)
+        Ok(self.cluster()?.scenario(alone).await)
+    }
+
+    async fn install_operator(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {
+        self.cluster()?.install_operator(objects).await
+    }
+
+    async fn operator_log(&self) -> Result<Option<String>, TargetError> {
+        self.cluster()?.operator_log().await
     }
 
     fn is_shared(&self) -> bool {

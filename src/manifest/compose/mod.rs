@@ -168,7 +168,13 @@ impl Project {
             || self.is_built_from_redis(&service["build"])
             || ports.into_iter().any(|port| port.target == 6379)
         {
-            return Some(Untested { subject: format!("service {name}"), place, reason, fingerprint: service.to_string() });
+            return Some(Untested {
+                needs_operator: false,
+                subject: format!("service {name}"),
+                place,
+                reason,
+                fingerprint: service.to_string(),
+            });
         }
         set.remark(place, format!("{reason}; it is left out"));
         None

@@ -164,17 +164,21 @@ impl Candidate {
 
     /// Reads its files as they are now, from the current folder.
     pub(crate) async fn load(&self) -> Deployment {
-        self.clone().load_parsed(BTreeMap::new()).await
+        self.clone().load_parsed(BTreeMap::new(), false).await
     }
 
-    pub(super) async fn load_parsed(self, parsed: BTreeMap<PathBuf, ManifestSet>) -> Deployment {
+    /// A deployment that `is_alone` is compared with no other, and needs no fingerprint.
+    pub(super) async fn load_parsed(self, parsed: BTreeMap<PathBuf, ManifestSet>, is_alone: bool) -> Deployment {
         let (mut loaded, mut redis, mut fingerprint) = (Box::pin(self.read(parsed)).await, Vec::new(), None);
         if let Ok((set, releases)) = &mut loaded {
             let index = Index::of(set);
             let roles = Roles::of_index(&index);
             releases.untested.extend(unknown_servers(&index, &roles));
             redis = roles.redis.iter().filter_map(|redis| index.get(&redis.server.id.workload)).map(Object::subject).collect();
-            fingerprint = roles.servers().next().map(|_| same::fingerprint(&index, &roles, &releases.untested));
+            fingerprint = roles
+                .servers()
+                .next()
+                .map(|_| if is_alone { String::new() } else { same::fingerprint(&index, &roles, &releases.untested) });
         }
         Deployment { name: self.name(), candidate: self, loaded, redis, same: Vec::new(), fingerprint }
     }

@@ -1,6 +1,7 @@
 //! Finds the deployments with a Redis below a path. `list`, `check`, `verify`, `fix` and `gate` all start here.
 
 mod candidate;
+pub(crate) mod operators;
 mod plain;
 mod projects;
 mod rendered;
@@ -113,10 +114,11 @@ fn is_of_this_machine(error: &ManifestError) -> bool {
 /// Loads the candidates, and of those that another one applies only what that one could not read.
 async fn load_all(scan: &mut Scan) -> Vec<Deployment> {
     let (mut open, mut found) = (std::mem::take(&mut scan.candidates), Vec::<Deployment>::new());
+    let is_alone = open.len() == 1;
     let mut wave: Vec<Candidate> = open.extract_if(.., |candidate| candidate.role == Role::Own).collect();
     loop {
         let loading: Vec<_> = wave.into_iter().map(|candidate| (candidate.take_parsed(&mut scan.parsed), candidate)).collect();
-        let loading = stream::iter(loading).map(|(parsed, candidate)| candidate.load_parsed(parsed));
+        let loading = stream::iter(loading).map(|(parsed, candidate)| candidate.load_parsed(parsed, is_alone));
         let loaded: Vec<Deployment> = loading.buffered(AT_ONCE).collect().await;
         // One broken part must not hide the others.
         let parts: BTreeSet<PathBuf> = loaded.iter().filter(|one| one.loaded.is_err()).flat_map(|one| one.candidate.parts()).collect();
@@ -187,6 +189,7 @@ impl Deployment {
         let reason = reason.strip_prefix(&format!("{place}: ")).unwrap_or(&reason).to_owned();
         let mut releases = Releases::default();
         releases.untested.push(Untested {
+            needs_operator: false,
             subject: format!("{} {}", self.candidate.kind, self.name),
             place,
             fingerprint: reason.clone(),

@@ -147,8 +147,13 @@ impl Releases {
     /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as a remark.
     pub(in crate::manifest) fn leave_out(&mut self, declared: &Declared, beside: &[Object], reason: &str, set: &mut ManifestSet) {
         let (subject, place) = (declared.subject(), declared.place.clone());
-        let untested =
-            Untested { subject: subject.clone(), place: place.clone(), reason: reason.into(), fingerprint: declared.fingerprint(beside) };
+        let untested = Untested {
+            needs_operator: false,
+            subject: subject.clone(),
+            place: place.clone(),
+            reason: reason.into(),
+            fingerprint: declared.fingerprint(beside),
+        };
         if declared.suggests_redis || reason.contains(CLASH) || declared.paths().iter().any(|path| has_redis_below(path)) {
             self.untested.push(untested);
         } else {

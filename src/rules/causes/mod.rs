@@ -42,6 +42,9 @@ mod no_headless_service;
 mod no_master;
 mod no_promotable_replica;
 mod old_data_not_persistent;
+mod operator_does_not_fail_over;
+mod operator_master_label_stale;
+mod operator_restores_empty_master;
 mod out_of_memory;
 mod password_outside_secret;
 mod persistence_off;
@@ -108,6 +111,9 @@ pub(super) const RULES: &[Rule] = &[
     data_path_changed::RULE,
     append_only_ignores_snapshot::RULE,
     append_only_file_ignored::RULE,
+    operator_master_label_stale::RULE,
+    operator_does_not_fail_over::RULE,
+    operator_restores_empty_master::RULE,
     empty_master_wipes_replicas::RULE,
     data_on_no_volume::RULE,
     data_on_temporary_volume::RULE,

@@ -122,14 +122,14 @@ impl World {
         let redis = self.stage.redis()?;
         let target = self.stage.target().await?;
         if !self.stage.case.subject.config.real_time {
-            target.skip_waits(Skip::ProbesAndBackOffs);
+            target.skip_waits(Skip::ALL);
         }
         self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
         self.engine.objects = objects;
         let started = self.run().await.map(drop);
         // Any later step of a feature may measure time.
         if self.stage.case.event().is_none() {
-            target.skip_waits(Skip::Nothing);
+            target.skip_waits(Skip::default());
         }
         started
     }

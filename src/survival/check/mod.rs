@@ -252,7 +252,8 @@ impl Checked {
 impl Observation {
     /// Whether the manifests set out to replace a lost master.
     fn promises_failover(&self) -> bool {
-        self.topology == Topology::Sentinel || self.topology == Topology::Cluster && self.before.view.replicas().next().is_some()
+        self.topology == Topology::Sentinel
+            || (self.topology == Topology::Cluster || self.operator.is_some()) && self.before.view.replicas().next().is_some()
     }
 
     /// Why an upgrade should have kept data that is in a directory of the node; `None` if the pod moved.

@@ -2,7 +2,11 @@
 
 use super::{Destroys, Master, Needs, Spec, Traits};
 use crate::{
-    survival::{Error, Result, run::Run, view::View},
+    survival::{
+        Error, Result,
+        run::Run,
+        view::{Topology, View},
+    },
     target::{Capability, Loss},
     wait::Poll,
 };
@@ -42,7 +46,8 @@ async fn inject(run: &Run) -> Result {
         (false, false) => Err(Error::Undecided(format!("nothing shows that {} is cut off: {view}", master.pod))),
     })
     .await?;
-    if run.timeouts.detection > 0 {
+    // An operator still reaches the master, and has no reason to replace it.
+    if run.timeouts.detection > 0 && before.topology() != Topology::Replicated {
         run.await_election(&master).await?;
     }
     run.heal().await

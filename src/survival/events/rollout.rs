@@ -28,7 +28,11 @@ async fn inject(run: &Run) -> Result {
     let old: Vec<Member> = run.view().members.into_iter().filter(is_own).collect();
     run.begin_fault(&old, "is replaced by a rollout");
     // A pod with a blocked sidecar never becomes ready, so its controller would not go on either.
-    if fault::restart_workload(run.target(), workload).await? || old.iter().any(|member| member.blocked_sidecar.is_some()) {
+    // An operator would take back a change of the template.
+    if run.plan.resource().is_some()
+        || fault::restart_workload(run.target(), workload).await?
+        || old.iter().any(|member| member.blocked_sidecar.is_some())
+    {
         for pod in old.chunks(1).rev() {
             run.delete(pod, Deletion::InOrder).await?;
             if !run.recover(0).await? {

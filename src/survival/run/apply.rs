@@ -4,7 +4,7 @@ use super::{Plan, Run, peers};
 use crate::{
     fault,
     manifest::{Object, ObjectKey, Workload, json, pointer},
-    survival::{Result, observation::Refused},
+    survival::{Error, Result, observation::Refused},
     target::{Refusal, apply_accepted},
     wait::Poll,
 };
@@ -62,7 +62,22 @@ impl Run {
         if update.refused.iter().any(|refused| refused.object == own.to_string()) {
             return Ok(update);
         }
-        for gone in self.plan.objects.iter().filter(|old| Workload::of(old).is_some() && plan.set.get(&old.key()).is_none()) {
+        if let Some(resource) = plan.resource() {
+            if update.refused.iter().any(|refused| refused.object == resource.to_string()) {
+                return Ok(update);
+            }
+            self.await_templates(plan, &before).await?;
+        }
+        let resources = self.plan.objects.iter().filter_map(Object::made_for).collect::<BTreeSet<_>>();
+        for gone in resources.iter().filter(|resource| plan.set.get(resource).is_none()) {
+            target.delete(gone, None).await?;
+        }
+        for gone in self
+            .plan
+            .objects
+            .iter()
+            .filter(|old| Workload::of(old).is_some() && old.made_for().is_none() && plan.set.get(&old.key()).is_none())
+        {
             if target.get(&gone.key()).await?.is_some() {
                 target.delete(&gone.key(), None).await?;
             }
@@ -77,12 +92,28 @@ impl Run {
                 if workload != own && !names.iter().any(|name| changed.contains(name)) {
                     continue;
                 }
-                self.restart(&workload, plan).await?;
+                // The pods of an operator are deleted one by one instead.
+                if plan.resource().is_none() {
+                    self.restart(&workload, plan).await?;
+                }
                 update.restarted.push(workload.to_string());
             }
             update.replaced.insert(workload.to_string());
         }
         Ok(update)
+    }
+
+    /// Waits until an operator has changed the pod templates that differ in the plan.
+    async fn await_templates(&self, plan: &Plan, before: &BTreeMap<ObjectKey, Value>) -> Result {
+        let spec = |plan: &Plan, key| plan.set.get(key).and_then(|workload| workload.at("/spec/template/spec").cloned());
+        let changed = before.keys().filter(|key| spec(&self.plan, key) != spec(plan, key)).cloned().collect();
+        let until = self.deployment.now_ms() + 2 * self.timeouts.slack;
+        self.watch(async |view| match self.templates(&changed).await?.iter().find(|(key, template)| before.get(key) == Some(template)) {
+            None => Ok(Poll::Ready(())),
+            Some((key, _)) if view.at_ms < until => Ok(self.awaiting(format!("the operator to update {key}"), until)),
+            Some((key, _)) => Err(Error::Untested(format!("the operator did not update {key}"))),
+        })
+        .await
     }
 
     /// Waits for the Jobs that the update started, because they may change the data.

@@ -140,6 +140,10 @@ impl Run {
             })
         });
         let problem = problem.await?;
+        if problem.is_some() {
+            // The rules need the labels at the end of the wait.
+            self.update_fault(|fault| fault.election.iter_mut().for_each(|election| election.view = self.view()));
+        }
         self.update_fault(|fault| (fault.waits, fault.stranded) = (problem.is_some(), problem));
         Ok(())
     }

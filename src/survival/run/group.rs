@@ -46,7 +46,11 @@ pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
         Rc::new(Server { role: role.clone(), is_sentinel, access, left_out: left_out.map(|without| without.container.clone()).collect() })
     };
     let beside = sentinel_in_same_container(plan);
-    let all = peers(&plan.roles, &plan.redis).into_iter().chain(beside.iter().map(|sentinel| (sentinel, true)));
+    let all = plan
+        .operated_servers()
+        .unwrap_or_else(|| peers(&plan.roles, &plan.redis))
+        .into_iter()
+        .chain(beside.iter().map(|sentinel| (sentinel, true)));
     all.filter(|(server, _)| plan.missing_image(&server.id).is_none()).map(server).collect()
 }
 
@@ -138,6 +142,11 @@ impl Run {
 
     /// Leaves out the peers that turned out to belong to another Redis.
     pub(super) fn drop_unrelated(&mut self) -> Result {
+        // The servers of one resource belong together, also before the operator has linked them.
+        if self.plan.resource().is_some() {
+            self.expected.masters = Some(1);
+            return Ok(());
+        }
         let (view, all) = (self.view(), self.deployment.servers.clone());
         let (mut own, mut rest): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|server| server.role.id == self.plan.redis.server.id);
         let is_linked =

@@ -11,6 +11,7 @@ mod group;
 mod info;
 mod inject;
 mod logs;
+mod operator;
 mod pace;
 mod probes;
 mod restore;
@@ -111,7 +112,11 @@ impl Run {
     fn new(plan: Plan, deployment: Deployment) -> Self {
         Self {
             deployment,
-            observation: RefCell::new(Observation { workload: plan.redis.server.id.workload.to_string(), ..Observation::default() }),
+            observation: RefCell::new(Observation {
+                workload: plan.redis.server.id.workload.to_string(),
+                operator: plan.resource().map(|key| key.to_string()),
+                ..Observation::default()
+            }),
             timeouts: group::timeouts(&plan),
             plan,
             next: RefCell::default(),
@@ -151,7 +156,7 @@ impl Run {
             progress.limit_ms = None;
         }
         let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
-        if run.form_cluster(&pods).await? {
+        if run.plan.resource().is_none() && run.form_cluster(&pods).await? {
             progress.advanced_ms = run.deployment.now_ms();
         }
         run.drop_unrelated()?;
@@ -342,7 +347,7 @@ impl Run {
             let mut problems = view.problems(&self.expected);
             problems.retain(counts);
             if problems.is_empty() {
-                problems.extend(self.client_problem(view, began));
+                problems.extend(self.selection_problem(view).or_else(|| self.client_problem(view, began)));
             }
             let steady_at = progress.changed_ms + self.steady_window(view, steady_ms);
             if problems.is_empty() && view.at_ms < steady_at {
@@ -397,7 +402,11 @@ impl Run {
     }
 
     async fn poll_and_record(&self) -> Result<View> {
-        let view = self.deployment.poll().await?;
+        let mut view = self.deployment.poll().await?;
+        let service = if let Some(Route::Service(service)) = &*self.route.borrow() { Some(service.key.clone()) } else { None };
+        if let Some(service) = service.filter(|_| self.plan.resource().is_some()) {
+            self.mark_selected(&service, &mut view).await?;
+        }
         self.latest.replace(view.clone());
         if self.has_faults() {
             let roles = |view: &View| -> Vec<_> {

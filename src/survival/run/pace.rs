@@ -32,7 +32,11 @@ impl Run {
         let is_alone = self.view().members.len() == 1
             && self.proxies().is_empty()
             && (never_overlaps || event.traits().replacement != Some(Replacement::ByStrategy));
-        if is_alone && event.spec().needs == Needs::Any && !self.plan.config.real_time { Skip::Probes } else { Skip::Nothing }
+        let has_no_service = matches!(*self.route.borrow(), Some(Route::Sentinels | Route::Cluster)) && !self.expected.unready_replicas;
+        if self.plan.config.real_time || event.is_on_request() {
+            return Skip::default();
+        }
+        Skip { probe_delays: is_alone && event.spec().needs == Needs::Any, back_offs: false, repeated_probes: has_no_service }
     }
 
     /// When clients could have connected again on a cluster, if their Service waits for probes that were skipped.
@@ -40,7 +44,7 @@ impl Run {
         let Some(Route::Service(service)) = &*self.route.borrow() else { return None };
         self.plan.set.get(&service.key).filter(|service| service.json["spec"]["publishNotReadyAddresses"] != true)?;
         let began = Instant::now().checked_sub(Duration::from_millis(self.deployment.now_ms()))?;
-        self.target().skipped_until()?.duration_since(began).as_millis().try_into().ok()
+        self.target().skipped_until(&self.deployment.key(&self.master()))?.duration_since(began).as_millis().try_into().ok()
     }
 
     /// A Sentinel that has just heard from every server needs no timeout to learn that none is missing.

@@ -63,6 +63,11 @@ impl Run {
         if self.expected.masters != Some(1) || view.members.iter().any(|member| member.blocked_sidecar.is_some()) {
             return Ok(if by_sentinels { Route::Sentinels } else { Route::Pods });
         }
+        if self.plan.resource().is_some()
+            && let Some(service) = self.master_service(self.services().await?).await?
+        {
+            return Ok(Route::Service(service));
+        }
         self.sample_services(view).await?;
         if let Some(proxy) = self.proxies().into_iter().find(|proxy| is_healthy && self.plan.missing_image(&proxy.id).is_none()) {
             self.await_proxy(&proxy).await?;

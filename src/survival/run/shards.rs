@@ -55,7 +55,8 @@ impl Run {
             }
             let shard = self.describe(master).await?;
             let number = |name: &str, default| shard.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
-            let down_after = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max().unwrap_or(0);
+            let of_operator = self.plan.resource().and(view.replicas().next()).map_or(0, |_| super::operator::DETECTION_MS);
+            let down_after = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max().unwrap_or(of_operator);
             let detection = if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
             (self.timeouts.detection, self.timeouts.replication) = (detection, number("repl-timeout", 60) * 1000);
             let monitor = view.monitors().find(|(_, monitor)| monitor.names(master)).map(|(_, monitor)| monitor.name.clone());

@@ -110,7 +110,7 @@ impl Run {
         let mut next = Self { began: self.began, heartbeat: self.heartbeat.clone(), ..Self::new(plan, deployment) };
         (next.timeouts.detection, next.timeouts.replication) = (self.timeouts.detection, self.timeouts.replication);
         next.expected.unready_replicas = self.expected.unready_replicas;
-        let before = self.during(Box::pin(next.take_over(self, &old, is_replaced))).await?;
+        let before = self.during(Box::pin(next.take_over(self, &old, update))).await?;
         next.expected.masters = Some(before.view.masters().count());
         next.find_shards(&before.view).await?;
         self.route.take();
@@ -127,7 +127,7 @@ impl Run {
     }
 
     /// Waits until the `old` pods of the `previous` run are gone and the new ones have settled, or cannot.
-    async fn take_over(&mut self, previous: &Self, old: &[Member], is_replaced: impl Fn(&Member) -> bool) -> Result<Settling> {
+    async fn take_over(&mut self, previous: &Self, old: &[Member], update: &Update) -> Result<Settling> {
         self.expect_pods().await?;
         let (began, outdated) = (self.deployment.now_ms(), self.deployment.outdated.clone());
         let is_of_new_pod = |problem: &Problem, run: &Self| {
@@ -137,7 +137,11 @@ impl Run {
         for member in old.iter().rev() {
             let live = self.target().get(&previous.deployment.server(member)?.role.id.workload).await?.unwrap_or_default();
             // The controller of a pod with a blocked sidecar would wait for it for ever.
-            let is_manual = live["spec"]["updateStrategy"]["type"] == "OnDelete" || member.blocked_sidecar.is_some();
+            let is_manual = if self.plan.resource().is_some() {
+                update.restarted.contains(&member.workload)
+            } else {
+                live["spec"]["updateStrategy"]["type"] == "OnDelete"
+            } || member.blocked_sidecar.is_some();
             if is_manual && self.poll().await?.members.iter().any(|now| now.uid == member.uid) {
                 self.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
                 let settled = self.settle(&mut self.progress(), 0, |problem| is_of_new_pod(problem, self)).await?;
@@ -148,7 +152,7 @@ impl Run {
         }
         let mut left = self.poll().await?.members;
         left.retain(|member| outdated.contains(&member.uid));
-        if let Some(stuck) = self.await_rollout(&left, is_replaced).await? {
+        if let Some(stuck) = self.await_rollout(&left, |member| update.replaced.contains(&member.workload)).await? {
             let view = self.view();
             left.retain(|member| view.members.iter().any(|now| now.uid == member.uid));
             if !stuck.reason.contains("Multi-Attach") {

@@ -3,6 +3,7 @@
 use super::{DockerError, INSIDE, LABEL, Signals, error::no_image, files};
 use crate::{
     image::STANDS_FOR,
+    target::image::build::build,
     wait::{Look, Until},
 };
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -48,12 +49,16 @@ impl Container {
     /// Starts a container that ends with this process.
     ///
     /// # Errors
-    /// When the image is missing or Docker refuses.
+    /// When the image cannot be built or Docker refuses.
     pub(super) async fn start(docker: Docker, image: &str) -> Result<Self, DockerError> {
-        docker.inspect_image(image).await.map_err(|error| match error {
-            Refusal::DockerResponseServerError { status_code: 404, .. } => no_image(),
-            other => DockerError::of("to look for the image", other),
-        })?;
+        match docker.inspect_image(image).await {
+            Ok(_) => {}
+            Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => build(image).await.map_err(|error| {
+                eprintln!("the image cannot be built: {error:#}");
+                no_image()
+            })?,
+            Err(other) => return Err(DockerError::of("to look for the image", other)),
+        }
         let (name, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
         let request = GenericImage::new(name, tag)
             .with_entrypoint("/bin/sh")

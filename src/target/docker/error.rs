@@ -18,7 +18,7 @@ pub enum DockerError {
         /// What to do.
         remedy: &'static str,
     },
-    /// Docker lacks the image, which is never pulled by itself.
+    /// Docker lacks the image, and it cannot be built.
     #[error("Docker has no image {name}\n{}", remedy_for_image(name))]
     NoImage {
         /// The image.

@@ -1,6 +1,8 @@
 //! What stands for a container image on this machine: which programs, which defaults.
 
 pub mod archive;
+#[cfg(any(feature = "docker", feature = "kube"))]
+pub(super) mod build;
 mod canary;
 mod compat;
 mod entrypoint;

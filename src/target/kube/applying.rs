@@ -48,10 +48,15 @@ impl Scenario {
             "ServiceAccount" | "ConfigMap" | "Secret" => 2,
             _ => 3,
         };
-        let mut ordered: Vec<&Object> = objects.iter().collect();
+        let (mut ordered, made): (Vec<&Object>, Vec<_>) = objects.iter().partition(|object| object.made_for().is_none());
         ordered.sort_by_key(rank);
         for object in ordered {
             self.put(object, &absent, &mut applied).await?;
+        }
+        for object in made.into_iter().filter(|object| Workload::of(object).is_some()) {
+            let poll =
+                || async { Ok::<_, TargetError>(self.get(&object.key()).await?.map_or(Look::NotYet("it is missing".into()), Look::Ready)) };
+            Until::within(GONE).on(self.changes()).met(format!("the operator to make {}", object.key()), poll).await?;
         }
         let mut seen = BTreeSet::new();
         applied.remarks.retain(|remark| seen.insert(remark.clone()));

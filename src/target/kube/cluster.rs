@@ -12,7 +12,7 @@ use super::{
     workers::OBSERVER,
 };
 use crate::{
-    manifest::json,
+    manifest::{json, operator::CRD},
     target::{
         TargetError,
         image::{Image, Programs},
@@ -23,7 +23,7 @@ use anyhow::Context as _;
 use async_trait::async_trait;
 use kube::{
     Client, ResourceExt as _,
-    api::{DeleteParams, ListParams},
+    api::{DeleteParams, ListParams, Patch, PatchParams},
 };
 use serde_json::{Value, json};
 use std::{
@@ -305,6 +305,12 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
         let api = kind.api("");
         let work = async {
             for object in api.list(&labelled).await?.items {
+                let is_defined = |served: &&Kind| {
+                    kind.resource.kind == CRD && object.name_any() == format!("{}.{}", served.resource.plural, served.resource.group)
+                };
+                if let Some(defined) = kinds.in_namespaces().find(is_defined) {
+                    release(defined).await?;
+                }
                 gone(api.delete(&object.name_any(), &DeleteParams::default()).await)?;
             }
             Ok::<_, kube::Error>(())
@@ -317,4 +323,14 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
         });
     }
     swept
+}
+
+/// Deletes the resources of a definition that a run has installed. Their operator goes too, and would leave its finalizers for ever.
+async fn release(kind: &Kind) -> kube::Result<()> {
+    for resource in kind.everywhere().list(&ListParams::default()).await? {
+        let (api, name) = (kind.api(&resource.namespace().unwrap_or_default()), resource.name_any());
+        gone(api.delete(&name, &DeleteParams::default()).await)?;
+        gone(api.patch(&name, &PatchParams::default(), &Patch::Merge(json!({ "metadata": { "finalizers": null } }))).await)?;
+    }
+    Ok(())
 }

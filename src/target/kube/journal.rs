@@ -2,7 +2,7 @@
 
 use super::access::Access;
 use crate::{
-    target::local::node::start_of,
+    target::local::node::start_of_process,
     wait::{Look, Until},
 };
 use anyhow::Context as _;
@@ -109,7 +109,7 @@ impl Journal {
         file.try_lock().with_context(|| format!("the journal {} cannot be held", path.display()))?;
         let journal = Self { file: Mutex::new(file), path, next: AtomicU64::new(0) };
         let pid = std::process::id();
-        let then = start_of(&stat(pid)).context("the kernel does not tell when this process was started")?;
+        let then = start_of_process(pid).context("the kernel does not tell when this process was started")?;
         journal.write(&Line::Of(pid, then))?;
         Ok(journal)
     }
@@ -225,13 +225,9 @@ async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
 fn lives(path: &Path) -> bool {
     let first = File::open(path).ok().and_then(|file| BufReader::new(file).lines().next()?.ok());
     match first.and_then(|line| serde_json::from_str(&line).ok()) {
-        Some(Line::Of(pid, then)) => start_of(&stat(pid)).is_ok_and(|now| now == then),
+        Some(Line::Of(pid, then)) => start_of_process(pid).is_ok_and(|now| now == then),
         _ => true,
     }
-}
-
-fn stat(pid: u32) -> PathBuf {
-    format!("/proc/{pid}/stat").into()
 }
 
 /// What a journal owes. Its last line may be half written: then what it speaks of was not begun.

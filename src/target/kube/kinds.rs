@@ -22,11 +22,11 @@ pub(super) struct Kind {
 impl Kind {
     /// The API of its objects in a namespace of the cluster, or of a kind that is in none.
     pub(super) fn api(&self, namespace: &str) -> Api<DynamicObject> {
-        if self.namespaced {
-            Api::namespaced_with(self.client.clone(), namespace, &self.resource)
-        } else {
-            Api::all_with(self.client.clone(), &self.resource)
-        }
+        if self.namespaced { Api::namespaced_with(self.client.clone(), namespace, &self.resource) } else { self.everywhere() }
+    }
+
+    pub(super) fn everywhere(&self) -> Api<DynamicObject> {
+        Api::all_with(self.client.clone(), &self.resource)
     }
 
     /// Makes an object; one of its name that is there already is the same.
@@ -56,6 +56,8 @@ pub(super) struct Kinds {
     by_version: BTreeMap<(String, String), Kind>,
     /// Each kind of each group once, those included whose name another group has as well: OpenShift's Role hides the one of RBAC.
     of_groups: Vec<Kind>,
+    /// What is served since an operator was installed.
+    later: std::sync::OnceLock<Box<Self>>,
 }
 
 impl Kinds {
@@ -79,30 +81,40 @@ impl Kinds {
         Ok(kinds)
     }
 
+    pub(super) async fn discover_again(&self, client: &Client) -> kube::Result<()> {
+        let kinds = Self::discover(client).await?;
+        self.latest().later.get_or_init(|| Box::new(kinds));
+        Ok(())
+    }
+
+    fn latest(&self) -> &Self {
+        self.later.get().map_or(self, |later| later.latest())
+    }
+
     /// The kind of that name; `None` where it is not served.
     pub(super) fn named(&self, kind: &str) -> Option<&Kind> {
-        self.preferred.iter().find(|served| served.resource.kind == kind)
+        self.latest().preferred.iter().find(|served| served.resource.kind == kind)
     }
 
     /// Those whose objects live in namespaces, each in one version.
     pub(super) fn in_namespaces(&self) -> impl Iterator<Item = &Kind> {
-        self.of_groups.iter().filter(|kind| kind.namespaced && kind.kept)
+        self.latest().of_groups.iter().filter(|kind| kind.namespaced && kind.kept)
     }
 
     /// Those whose objects live in none.
     pub(super) fn in_no_namespace(&self) -> impl Iterator<Item = &Kind> {
-        self.of_groups.iter().filter(|kind| !kind.namespaced && kind.kept)
+        self.latest().of_groups.iter().filter(|kind| !kind.namespaced && kind.kept)
     }
 
     /// The kind of an object; `None` where it is not served in its version.
     pub(super) fn of(&self, object: &Value) -> Option<&Kind> {
         let text = |field: &str| object[field].as_str().unwrap_or_default().to_owned();
-        self.by_version.get(&(text("apiVersion"), text("kind")))
+        self.latest().by_version.get(&(text("apiVersion"), text("kind")))
     }
 
     /// Whether the group is served at all, in whatever version.
     pub(super) fn has_group(&self, api_version: &str) -> bool {
         let group = |version: &str| version.parse::<GroupVersion>().map(|parsed| parsed.group).unwrap_or_default();
-        self.by_version.keys().any(|(version, _)| group(version) == group(api_version))
+        self.latest().by_version.keys().any(|(version, _)| group(version) == group(api_version))
     }
 }

@@ -13,6 +13,7 @@ mod kinds;
 mod lent;
 mod names;
 mod nodes;
+mod operator;
 mod our_pod;
 mod probe;
 mod processes;

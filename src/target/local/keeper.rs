@@ -156,6 +156,12 @@ fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8>
         match signals.wait()? {
             Signal::SIGCHLD => {}
             signal if signal == ORPHANED || asked => {
+                // `timeout` sends SIGTERM to the program and again to its process group.
+                if signal == Signal::SIGTERM
+                    && let Some(ended) = await_end(node)?
+                {
+                    return Ok(code(ended));
+                }
                 node.kill()?;
                 node.wait()?;
                 return Ok(if signal == ORPHANED { 137 } else { 130 });
@@ -168,6 +174,16 @@ fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8>
             }
         }
     }
+}
+
+/// Gives the node the time for its report.
+fn await_end(node: &mut Child) -> io::Result<Option<ExitStatus>> {
+    const REPORT: Duration = Duration::from_secs(5);
+    let began = std::time::Instant::now();
+    while node.try_wait()?.is_none() && began.elapsed() < REPORT {
+        crate::wait::block(Duration::from_millis(20));
+    }
+    node.try_wait()
 }
 
 /// Waits until the node has a handler for the signal: the kernel drops what the first process of a PID namespace does not handle, so

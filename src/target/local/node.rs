@@ -337,6 +337,12 @@ fn settle(orders: &Orders) -> Result<(), (Stage, &'static str, io::Error)> {
         .map_err(|error| (Stage::Proc, "mounting /proc", error.into()))
 }
 
+/// Distinguishes a process from a later one with its id. Fails if there is none.
+#[cfg(feature = "kube")]
+pub(in crate::target) fn start_of_process(pid: u32) -> io::Result<u64> {
+    start_of(Path::new(&format!("/proc/{pid}/stat")))
+}
+
 /// The start time in a `stat` file of `/proc`, in ticks since boot; a zombie has none.
 pub(in crate::target) fn start_of(stat: &Path) -> io::Result<u64> {
     let text = fs::read_to_string(stat)?;

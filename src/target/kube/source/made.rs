@@ -236,7 +236,14 @@ impl Source for Made {
     }
 
     async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>> {
-        if let Some(stand_in) = stand_in {
+        // This program runs in a pod only if it was built for Linux.
+        if image == CLIENT_IMAGE && !cfg!(target_os = "linux") {
+            let node = format!("{}:{}", crate::target::image::NODE_IMAGE, env!("CARGO_PKG_VERSION"));
+            if self.docker.run(&["image", "ls", "--quiet", &node], TIMEOUT).await?.trim().is_empty() {
+                crate::target::image::build::build(&node).await.with_context(|| format!("the image {node} cannot be built"))?;
+            }
+            self.docker.run(&["tag", &node, image], TIMEOUT).await?;
+        } else if let Some(stand_in) = stand_in {
             let folder = tempfile::tempdir()?;
             let file = folder.path().join("image.tar");
             let (reference, to) = (image.to_owned(), file.clone());

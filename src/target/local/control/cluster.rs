@@ -54,7 +54,7 @@ pub(super) struct Cluster {
     pub(super) resizable_volumes: AtomicBool,
     pub(super) skip: Mutex<Skip>,
     /// See [`crate::target::Target::skipped_until`].
-    pub(super) skipped_until: Mutex<Option<std::time::Instant>>,
+    pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// What the network drops by policies; held while it learns of a change.
     isolations: sync::Mutex<Vec<Isolation>>,
 }

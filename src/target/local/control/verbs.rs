@@ -326,11 +326,11 @@ impl Target for LocalTarget {
 
     fn skip_waits(&self, skip: crate::target::Skip) {
         *self.cluster.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = skip;
-        *self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = None;
+        self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clear();
     }
 
-    fn skipped_until(&self) -> Option<std::time::Instant> {
-        *self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn skipped_until(&self, pod: &ObjectKey) -> Option<std::time::Instant> {
+        self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner).get(pod).copied()
     }
 
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {

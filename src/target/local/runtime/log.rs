@@ -9,7 +9,7 @@ use std::{
 };
 use tokio::{
     fs::{self, File},
-    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt, Interest},
     net::unix::pipe::Receiver,
     sync::watch,
     task::JoinHandle,
@@ -18,10 +18,12 @@ use tokio_util::io::StreamReader;
 
 /// As the kubelet's `containerLogMaxSize`: a fuller log is moved to `<log>.1`, replacing the one before.
 const LIMIT_BYTES: u64 = 10 << 20;
+const PAGE: usize = 4096;
+const PER_REFUSED_PAGE: std::time::Duration = std::time::Duration::from_millis(200);
 
 /// Appends what comes out of the pipe until all its writers are gone. The channel changes after each write and closes at the end.
 pub(super) fn pump(from: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
-    let mut from = Receiver::from_owned_fd(from)?;
+    let mut from = Box::pin(StreamReader::new(stream::try_unfold(Receiver::from_owned_fd(from)?, next_page).fuse()));
     let log = log.to_owned();
     let (written, changes) = watch::channel(());
     let task = tokio::spawn(async move {
@@ -33,6 +35,19 @@ pub(super) fn pump(from: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, wat
         }
     });
     Ok((task, changes))
+}
+
+/// A replica whose login is refused tries again without a pause, and would take a core. Reading its log slowly slows that loop down.
+async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>, Receiver)>> {
+    let mut page = Vec::with_capacity(PAGE);
+    let is_flooded = pipe.read_buf(&mut page).await? == PAGE;
+    if is_flooded
+        && ["NOAUTH", "Unable to AUTH"].iter().any(|refusal| String::from_utf8_lossy(&page).contains(refusal))
+        && !pipe.ready(Interest::READABLE).await?.is_read_closed()
+    {
+        crate::wait::pause(PER_REFUSED_PAGE).await;
+    }
+    Ok((!page.is_empty()).then(|| (io::Cursor::new(page), pipe)))
 }
 
 /// Streams a log until its pump has ended. The open file outlives the log's removal.

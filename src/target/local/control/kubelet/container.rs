@@ -15,7 +15,7 @@ use super::{
     start,
     status::{Container, Ended, State},
 };
-use crate::{target::Skip, wait::pause};
+use crate::wait::pause;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
@@ -102,7 +102,7 @@ impl Worker {
         let wait = async {
             // A part remains, because the container may be waiting for another pod.
             pause((ready - now) / 4).await;
-            if self.cluster.skips_waits() != Skip::ProbesAndBackOffs {
+            if !self.cluster.skips_waits().back_offs {
                 pause(ready.saturating_duration_since(Instant::now())).await;
             }
         };

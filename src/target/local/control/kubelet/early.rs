@@ -6,7 +6,7 @@ use super::{
     probe::{Found, Rhythm},
     watching::{FIRST_REPORT, first_tick, given},
 };
-use crate::{target::Skip, wait::pause};
+use crate::wait::pause;
 use serde_json::Value;
 use std::{sync::PoisonError, time::Duration};
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ impl Worker {
         let [startup, readiness, _] = probes.map(|probe| probe.map(Rhythm::of));
         // Probes without a delay run at once anyway.
         let mut nap = if ready_after(startup, readiness, Duration::ZERO).is_zero() { FIRST_REPORT } else { FIRST_TRY };
-        let is_open = || self.cluster.skips_waits() != Skip::Nothing && self.status_of(name, |status| !status.ready).unwrap_or(false);
+        let is_open = || self.cluster.skips_waits().probe_delays && self.status_of(name, |status| !status.ready).unwrap_or(false);
         loop {
             pause(nap).await;
             nap = RAREST.min(nap * 3 / 2);
@@ -36,7 +36,7 @@ impl Worker {
             if passes && is_open() {
                 let due = (started + ready_after(startup, readiness, age)).into_std();
                 let mut latest = self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner);
-                *latest = Some(due).max(*latest);
+                latest.entry(self.key.clone()).and_modify(|known| *known = due.max(*known)).or_insert(due);
                 self.change(name, |status| (status.started, status.ready) = (true, true));
                 return true;
             }

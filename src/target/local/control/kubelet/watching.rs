@@ -19,6 +19,8 @@ use tokio_util::sync::CancellationToken;
 pub(super) const FIRST_REPORT: Duration = Duration::from_secs(1);
 /// Between the first two looks; doubled from look to look.
 const FIRST_NAP: Duration = Duration::from_millis(10);
+/// How long the success of a readiness probe may stand for its next runs.
+const LONGEST_GAP: Duration = Duration::from_secs(3);
 
 impl Worker {
     /// Resolves when startup or liveness give the container up: which of them, and its probe.
@@ -103,6 +105,7 @@ impl Worker {
             }
         }
         let mut row = Row::default();
+        let mut passed_until = started;
         let mut next = started + if rhythm.delay.is_zero() { rhythm.period } else { rhythm.delay };
         if self.succeeds_early(spec, readiness, rhythm, running).await && row.add(true, rhythm) == Some(true) {
             self.change(name, |status| status.ready = true);
@@ -110,12 +113,13 @@ impl Worker {
         loop {
             tick(next, rhythm, early).await;
             let begun = Instant::now();
-            if let Some(success) = self.run_probe("Readiness", spec, readiness, rhythm, running).await
-                && let Some(ready) = row.add(success, rhythm)
-            {
-                self.change(name, |status| status.ready = ready);
-            }
             next = begun + rhythm.period;
+            if begun < passed_until && self.cluster.skips_waits().repeated_probes && !running.frozen() {
+                continue;
+            }
+            let ready = self.run_probe("Readiness", spec, readiness, rhythm, running).await.and_then(|success| row.add(success, rhythm));
+            ready.into_iter().for_each(|ready| self.change(name, |status| status.ready = ready));
+            passed_until = if ready == Some(true) { begun + LONGEST_GAP.min(rhythm.period * rhythm.failures) } else { begun };
         }
     }
 

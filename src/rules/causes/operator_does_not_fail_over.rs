@@ -1,0 +1,20 @@
+//! An operator promotes no replica.
+
+use crate::{
+    rules::{Rule, context::Context, explanation::Explanation},
+    survival::view::Topology,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "operator-does-not-fail-over",
+    explanation: "Without Sentinels, only the operator can promote a replica. Some wait for the master's pod to return.",
+    fix: "Turn on the operator's Sentinels or automatic failover, if it has them.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let resource = context.observation.operator.as_ref()?;
+    let is_its_task = context.is_not_promoted() && context.observation.topology == Topology::Replicated;
+    is_its_task.then(|| context.explain(format!("the operator of {resource} did not replace the master")).roles(context.view()))
+}
