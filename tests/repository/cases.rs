@@ -3,7 +3,7 @@
 use super::Repository;
 use regex::RegexBuilder;
 use rstest::rstest;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs, path::Path};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/repositories");
@@ -80,4 +80,12 @@ fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
         }
     }
     assert!(compared >= 8 && wrong.is_empty(), "{compared} compared\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn an_upgrade_that_waits_for_a_volume_is_finished_and_rolled_back() {
+    let report = repository("rolling-on-one-disk").run("verify . --from . --event upgrade --format json").json();
+    let result = &report["survival"][0]["results"]["upgrade"];
+    let seen = json!([result["fate"], result["rollback"], report["findings"][0]["id"]]);
+    assert_eq!(seen, json!(["keeps", { "lost": 0 }, "rollout-waits-for-volume"]), "{report:#}");
 }

@@ -11,7 +11,9 @@ use crate::{
         result::Rollback,
         view::{Member, Problem, ProblemKind},
     },
+    wait::Poll,
 };
+use serde_json::json;
 
 impl Run {
     /// Rolls the plan out while clients write. Unless the API server refuses it, [`Self::successor`] then has the run that goes on.
@@ -164,7 +166,7 @@ impl Run {
                 return Ok(Settling { waited_ms: view.at_ms - began, view, problems });
             }
             self.observation.get_mut().stuck_rollout = Some(stuck.reason);
-            self.delete(&left, Deletion::InOrder).await?;
+            self.release_volumes(previous, &left).await?;
         }
         let mut progress = Progress::at_start(&self.timeouts);
         progress.advanced_ms = self.deployment.now_ms();
@@ -174,6 +176,23 @@ impl Run {
         self.expected.unready_replicas = self.view().has_only_master_ready();
         let settled = self.settle(&mut progress, 0, |problem| previous.is_new(problem)).await?;
         Ok(Settling { waited_ms: settled.view.at_ms - began, ..settled })
+    }
+
+    /// Scales the workloads of the `old` pods to zero and back. A pod that is only deleted comes back, and may get the volume again.
+    async fn release_volumes(&self, previous: &Self, old: &[Member]) -> Result {
+        for member in old {
+            let workload = &previous.deployment.server(member)?.role.id.workload;
+            let Some(live) = self.target().get(workload).await? else { continue };
+            self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
+            let until = self.deployment.now_ms() + self.timeouts.start();
+            self.watch(async |view| {
+                let is_left = view.at_ms < until && view.members.iter().any(|now| now.workload == member.workload);
+                Ok(if is_left { self.awaiting(format!("{workload} to release its volume"), until) } else { Poll::Ready(()) })
+            })
+            .await?;
+            self.target().patch(workload, &json!({ "spec": { "replicas": live["spec"]["replicas"] } })).await?;
+        }
+        Ok(())
     }
 }
 
