@@ -15,8 +15,12 @@ use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 
+fn is_cluster(redis: &roles::Redis) -> bool {
+    redis.server.config.is_on("cluster-enabled", false)
+}
+
 fn may_replicate(redis: &roles::Redis) -> bool {
-    redis.replicates || redis.hidden_start.is_some() || redis.server.config.is_on("cluster-enabled", false)
+    redis.replicates || redis.hidden_start.is_some() || is_cluster(redis)
 }
 
 /// The Redis itself, then each Redis and Sentinel that may belong to it. The flag is set for Sentinels.
@@ -27,7 +31,12 @@ pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r r
             || server.configured_masters().any(|host| host.split('.').skip(1).any(|label| label == namespace))
     };
     let others = roles.redis.iter().filter(|other| other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis)));
-    let others = others.map(|other| (&other.server, false)).chain(roles.sentinels.iter().map(|sentinel| (&sentinel.server, true)));
+    // A Cluster needs no Sentinels, so those that do not name it belong to another Redis if there is one.
+    let takes_any = !is_cluster(redis) || roles.redis.iter().filter(|other| is_near(&other.server)).all(is_cluster);
+    let sentinels = roles.sentinels.iter().map(|sentinel| &sentinel.server);
+    let sentinels =
+        sentinels.filter(|server| takes_any || server.id.workload == redis.server.id.workload || server.names_as_master(&redis.server));
+    let others = others.map(|other| (&other.server, false)).chain(sentinels.map(|server| (server, true)));
     let others = others.filter(|(server, _)| server.replicas != Some(0) && (is_near(server) || redis.server.names_as_master(server)));
     [(&redis.server, false)].into_iter().chain(others).collect()
 }
@@ -185,5 +194,27 @@ impl Run {
         self.deployment.servers = own;
         self.latest.replace(view.clone());
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::peers;
+    use crate::manifest::{ManifestSet, Roles};
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::beside_another_redis("redis-server", false)]
+    #[case::with_no_other_redis("redis-server, --cluster-enabled, 'yes'", true)]
+    fn a_sentinel_without_a_master_belongs_to_a_cluster_last(#[case] other: &str, #[case] belongs: bool) {
+        let pods = [("a", "redis-server, --cluster-enabled, 'yes'"), ("b", other), ("c", "redis-sentinel, /sentinel.conf")].map(
+            |(name, command)| {
+                let container = format!("{{name: redis, image: 'redis:7', command: [{command}]}}");
+                format!("---\napiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{container}]}}\n")
+            },
+        );
+        let roles = Roles::of(&ManifestSet::parse(&pods.concat(), "pods.yaml").expect("manifests"));
+        let has_sentinel = |redis| peers(&roles, redis).iter().any(|(_, is_sentinel)| *is_sentinel);
+        assert_eq!(roles.redis.iter().map(has_sentinel).collect::<Vec<_>>(), [belongs, true]);
     }
 }
