@@ -23,6 +23,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let explanation = context.explain(&crash.text).at(crash.place.clone());
     Some(if crash.text.contains("Can't resolve") {
         explanation.fix("Check the master's name. A pod that is not ready has one only with `publishNotReadyAddresses`.")
+    } else if monitors_no_host(&crash.text) {
+        explanation.fix("The script found no master and left the host empty. Let it default to the first Redis pod.")
     } else {
         explanation
     })
@@ -34,10 +36,13 @@ pub(super) fn logged(context: &Context<'_>, text: &str) -> Option<Explanation> {
     Some(context.explain(&crash.text).at(crash.place.clone()))
 }
 
+fn monitors_no_host(log: &str) -> bool {
+    log.split_once(">>> 'sentinel monitor ").is_some_and(|(_, line)| line.split(' ').nth(1) == Some(""))
+}
+
 /// A script that looks for the master finds none at the first start, and leaves the host empty.
 fn default_master(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    finding.text.split_once(">>> 'sentinel monitor ")?.1.split(' ').nth(1).filter(|host| host.is_empty())?;
-    let lines = facts.lines(&facts.sentinels().first()?.server);
+    let lines = facts.lines(&facts.sentinels().first().filter(|_| monitors_no_host(&finding.text))?.server);
     let (variable, place) =
         lines.iter().find_map(|(line, place)| Some((line.split_once("sentinel monitor ")?.1.split(' ').nth(1)?, place)))?;
     let name = variable.strip_prefix('$')?.trim_matches(['{', '}']);
