@@ -46,6 +46,7 @@ const ALL: &[Test] = &[
     ("on_kind::an_interrupted_run_leaves_nothing", Common(refusals::an_interrupt_leaves_nothing)),
     ("on_kind::an_operator_in_the_tree_is_found_and_fails_over", Common(operator::fails_over)),
     ("on_kind::an_operator_that_leaves_a_stale_label_is_named", Common(operator::leaves_a_stale_label)),
+    ("on_kind::an_operator_that_labels_no_master_fails", Common(operator::labels_no_master)),
     ("on_kind::an_operator_that_restores_an_empty_master_is_named", Common(operator::restores_an_empty_master)),
     ("on_kind::an_operator_that_does_not_work_gives_no_verdict", Common(operator::does_not_work)),
     ("on_kind::an_operator_of_a_killed_run_is_cleaned_up", Common(operator::is_cleaned_up)),

@@ -3,7 +3,9 @@
 use super::{Plan, Run};
 use crate::{
     manifest::{
-        ObjectKey, json,
+        ObjectKey,
+        applications::is_for_readers,
+        json,
         roles::{Server, ServicePort},
         selector,
     },
@@ -53,18 +55,22 @@ impl Run {
     }
 
     /// The Service that the operator points at the master alone, once it has set its labels.
+    /// A Service for masters that selects no pod at the timeout is returned too, so that its clients fail.
     pub(super) async fn master_service(&self, services: Vec<ServicePort>) -> Result<Option<ServicePort>> {
         let until = self.deployment.now_ms() + self.timeouts.slack;
         self.watch(async |view| {
-            let (mut view, mut is_open) = (view.clone(), false);
+            let (mut view, mut empty) = (view.clone(), Vec::new());
             for service in services.iter().filter(|service| !service.headless) {
                 self.mark_selected(&service.key, &mut view).await?;
                 if view.misselected().is_none() {
                     return Ok(Poll::Ready(Some(service.clone())));
                 }
-                is_open |= view.redis().all(|(member, _)| member.is_selected == Some(false));
+                empty.extend(view.redis().all(|(member, _)| member.is_selected == Some(false)).then_some(service));
             }
-            Ok(if is_open && view.at_ms < until { self.awaiting("the operator to label the master", until) } else { Poll::Ready(None) })
+            if !empty.is_empty() && view.at_ms < until {
+                return Ok(self.awaiting("the operator to label the master", until));
+            }
+            Ok(Poll::Ready(empty.into_iter().find(|service| !is_for_readers(&service.key.name)).cloned()))
         })
         .await
     }

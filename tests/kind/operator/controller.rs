@@ -75,7 +75,7 @@ async fn reconcile(client: &Client, kind: &ApiResource, pair: &DynamicObject, st
     }
     let labelled = if fault == "stale-label" { first } else { master.pod.name_any() };
     for pod in pods.list(&ListParams::default().labels(&format!("app={name}"))).await? {
-        let role = if pod.name_any() == labelled { "master" } else { "replica" };
+        let role = if pod.name_any() == labelled && fault != "no-label" { "master" } else { "replica" };
         if pod.labels().get("role").is_none_or(|known| known != role) {
             pods.patch(&pod.name_any(), &PatchParams::default(), &Patch::Merge(json!({ "metadata": { "labels": { "role": role } } })))
                 .await?;

@@ -72,6 +72,13 @@ pub(crate) fn leaves_a_stale_label(cluster: &Cluster) {
     finds(cluster, "stale-label", &format!("{WITH} --event pod-deleted"), &["operator-master-label-stale"]);
 }
 
+pub(crate) fn labels_no_master(cluster: &Cluster) {
+    let output = verify(cluster, ("none", "no-label"), &format!("{WITH} --event pod-deleted")).output().expect("the program");
+    let report = report(&output);
+    assert!(output.status.code() == Some(1) && report["findings"].to_string().contains("Service baskets"), "{report:#}");
+    nothing_is_left(cluster);
+}
+
 pub(crate) fn restores_an_empty_master(cluster: &Cluster) {
     finds(cluster, "first-pod-is-master", &format!("{WITH} --event failover"), &["operator-restores-empty-master"]);
 }
