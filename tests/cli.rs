@@ -48,7 +48,7 @@ fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
 #[case::unknown_command(&["verfy"], "similar subcommand")]
 #[case::nothing_to_show(&["demo"], "nothing to test: name a path to manifests or a system (mcp, agentsmith, aikernel)")]
 #[case::unknown_system(&["verify", "agentsmiht"], "did you mean agentsmith?")]
-#[cfg_attr(not(feature = "kind"), case::another_target(&["verify", "mcp", "--target", "kind"], "build it with `cargo build --release --features kind`"))]
+#[cfg_attr(not(feature = "kind"), case::another_target(&["verify", "mcp", "--target", "kind"], "install it with `cargo install --locked --path . --features kind`"))]
 #[cfg_attr(
     feature = "kind",
     case::kept_in_a_namespace(

@@ -63,7 +63,7 @@ fn known(name: &str) -> Result<String, String> {
     if built_in.contains(&(*feature, true)) {
         Ok(name.into())
     } else {
-        Err(format!("this program was built without it; build it with `cargo build --release --features {feature}`"))
+        Err(format!("this program was built without it; install it with `cargo install --locked --path . --features {feature}`"))
     }
 }
 
