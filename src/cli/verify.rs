@@ -14,6 +14,7 @@ use crate::{
     config::Config,
     manifest::compose,
     report::{FORMATS, Format, Purpose, Run, Style, nearby},
+    rules,
     run::Keeping,
     selection::Choice,
     spec::{Scenario, Tags},
@@ -184,6 +185,9 @@ impl Verify {
         let cases = [asked, session.wait_for(Case::applicable(others))].concat();
         let scenarios = session.try_cases(Purpose::Verify, &cases);
         let mut verdict = session.verdict(scenarios);
+        if !config.all_findings {
+            rules::fold_losses(&mut verdict);
+        }
         for subject in &session.subjects.all {
             verdict.add_untested(&subject.system.name, subject.untested());
         }

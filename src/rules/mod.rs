@@ -34,7 +34,7 @@ pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
 pub(crate) use repairs::repair;
 pub(crate) use start::repair_yaml;
-pub(crate) use uses::tolerates_loss;
+pub(crate) use uses::{fold_losses, tolerates_loss};
 
 /// One cause.
 struct Rule {

@@ -1,15 +1,22 @@
 //! Weighs findings by what a Redis is used for: a cache may lose its data, a queue and a store may not.
 
 use crate::{
-    manifest::applications::{Origin, Usage, Use},
+    manifest::{
+        applications::{Origin, Usage, Use},
+        roles::Redis,
+    },
     rules::{Facts, context::Context},
     survival::{
         Severity,
         events::{Fills, Needs},
         result::SymptomKind,
     },
-    verdict::finding::{Basis, Finding},
+    verdict::{
+        Verdict,
+        finding::{Basis, Finding},
+    },
 };
+use std::collections::BTreeMap;
 
 /// The rules under which data is certain to be lost at some event.
 const LOSSES: [&str; 4] = ["data-on-no-volume", "data-on-temporary-volume", "persistence-off", "snapshot-only"];
@@ -28,9 +35,17 @@ const RISKS: [&str; 10] = [
     "split-brain-writes",
 ];
 const CACHE_NEEDS: [&str; 4] = ["cache-without-eviction", "compose-no-restart-policy", "memory-unbounded", "pod-without-controller"];
+/// The longest time between snapshots, in seconds, that counts as a chosen limit for the loss.
+const FREQUENT_SNAPSHOTS: u64 = 60;
 
-pub(crate) fn tolerates_loss(usage: &Usage) -> bool {
-    usage.hides_findings && usage.kind() == Some(Use::Cache)
+/// Whether lost data needs no finding.
+pub(crate) fn tolerates_loss(usage: &Usage, redis: &Redis) -> bool {
+    usage.hides_findings && usage.kind().map_or_else(|| usage.is_for_development || saves_often(redis), |kind| kind == Use::Cache)
+}
+
+fn saves_often(redis: &Redis) -> bool {
+    let is_frequent = |&(seconds, changes): &(u64, u64)| seconds <= FREQUENT_SNAPSHOTS && changes <= 1;
+    redis.data.volume.outlives_the_pod() && !redis.replicates && redis.server.config.saves().iter().any(is_frequent)
 }
 
 /// A loss is an error at an event that the stated use must survive, and at a restore.
@@ -55,6 +70,11 @@ pub(super) fn apply(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
     }
     let Some(purpose) = &usage.purpose else {
         if usage.hides_findings {
+            let is_accepted = |finding: &Finding| {
+                usage.is_for_development && (is_of_data(finding) || is(finding, &CACHE_NEEDS))
+                    || saves_often(facts.redis) && is(finding, &["snapshot-only"])
+            };
+            findings.retain(|finding| finding.severity > Severity::Warning || !is_accepted(finding));
             ask_for_use(facts, findings);
         }
         return;
@@ -62,7 +82,7 @@ pub(super) fn apply(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
     if usage.is_for_tests {
         findings.retain(|finding| finding.severity > Severity::Warning);
     }
-    if tolerates_loss(usage) {
+    if tolerates_loss(usage, facts.redis) {
         // An error says that the manifests set out to keep the data, which only the user can take back.
         findings.retain(|finding| !is_of_data(finding) || finding.severity > Severity::Warning && !usage.is_stated());
     }
@@ -108,5 +128,27 @@ fn ask_for_use(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         fix.text.push_str(&format!(
             " For advice that suits this Redis, state its use in redis-conformance.yaml: `uses: {{{name}: cache}}`, `queue` or `store`."
         ));
+    }
+}
+
+/// A Redis of unknown use gets one finding for its losses: that of the volume, without which the append-only file keeps little.
+pub(crate) fn fold_losses(verdict: &mut Verdict) {
+    let mut by_redis = BTreeMap::<_, Vec<&mut Finding>>::new();
+    for scenario in &mut verdict.scenarios {
+        let Some(survival) = scenario.survival.as_mut().filter(|survival| survival.details.purpose.is_none()) else { continue };
+        let losses = survival
+            .details
+            .findings
+            .iter_mut()
+            .filter(|finding| ["data-on-temporary-volume", "snapshot-only"].contains(&finding.id.as_str()));
+        by_redis.entry((&scenario.system, &survival.redis, &survival.container)).or_default().extend(losses);
+    }
+    for losses in by_redis.into_values().filter(|losses| losses.iter().all(|loss| loss.severity == Severity::Warning)) {
+        let (at_a_kill, of_volume): (Vec<_>, Vec<_>) = losses.iter().partition(|loss| loss.id == "snapshot-only");
+        let Some(mut folded) = at_a_kill.first().and(of_volume.first()).map(|loss| Finding::clone(loss)) else { continue };
+        folded.text.push_str(" A kill loses the writes since the last snapshot, because appendonly is off.");
+        for loss in losses {
+            *loss = Finding { events: loss.events.clone(), ..folded.clone() };
+        }
     }
 }

@@ -208,7 +208,7 @@ impl Verdict {
         let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
         let losing = self.events().map(|(_, survival)| survival).filter(|survival| survival.loses_earlier_writes());
         let lost = match losing.clone().map(|survival| survival.event).min() {
-            Some(_) if losing.clone().all(|survival| survival.details.may_lose_data) => {
+            Some(_) if losing.clone().all(|survival| survival.details.may_lose_data && survival.details.purpose.is_some()) => {
                 Some("writes are lost, which passes because Redis is used as a cache".to_owned())
             }
             Some(event) => Some(format!(

@@ -2,6 +2,7 @@
 
 mod cases;
 mod inventory;
+mod uses;
 
 use serde_json::Value;
 use std::{

@@ -47,6 +47,8 @@ pub(crate) struct Applications {
     surroundings: BTreeMap<ObjectKey, BTreeMap<ObjectKey, Object>>,
     passwords: BTreeSet<String>,
     is_of_compose: bool,
+    /// The Redis workloads of a Compose project for development.
+    for_development: HashSet<ObjectKey>,
 }
 
 /// The passwords are not shown.
@@ -69,6 +71,8 @@ pub(crate) struct Usage {
     pub(crate) hides_findings: bool,
     /// It is in a Compose file for tests, so no warning matters.
     pub(crate) is_for_tests: bool,
+    /// It is in a Compose project for development, so its data matters only if a client or the user says so.
+    pub(crate) is_for_development: bool,
 }
 
 impl Usage {
@@ -122,6 +126,7 @@ impl Applications {
             }
             applications.add(set, connection, &mut known);
         }
+        applications.for_development = set.all.objects.iter().filter(|object| object.is_for_development()).map(Object::key).collect();
         let claims = restore::by_claim(set);
         let restores = roles.redis.iter().filter_map(|redis| Some((redis.server.id.workload.clone(), restore::find(set, redis, &claims)?)));
         Self { restores: restores.collect(), is_of_compose: set.all.objects.iter().any(Object::is_of_compose), ..applications }
@@ -208,6 +213,7 @@ impl Applications {
         let for_tests = uses::of_tests(redis).filter(|_| hides_findings && self.is_of_compose);
         Usage {
             is_for_tests: for_tests.is_some(),
+            is_for_development: self.for_development.contains(key),
             connections: self.by_redis.get(key).into_iter().flatten().map(|index| self.connections[*index].clone()).collect(),
             purpose: for_tests.or_else(|| stated.map(Purpose::stated)).or_else(|| uses::infer(hints, redis)),
             cache: hints.iter().flatten().find(|purpose| purpose.kind == Use::Cache).cloned(),

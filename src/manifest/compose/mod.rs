@@ -55,6 +55,8 @@ const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 const NO_RESTART: &str = "/restart";
 /// The same for a Redis whose port other machines reach.
 const OPEN_PORT: &str = "/open-port";
+/// The same for a Redis in a project for development.
+const FOR_DEVELOPMENT: &str = "/development";
 
 /// Places and what is to be said of them.
 type Remarks = Vec<(Place, String)>;
@@ -282,6 +284,14 @@ impl Project {
         Some((self.place(name, field, ""), format!("`{field}` of {name} is not supported here; test a copy without it")))
     }
 
+    /// The project builds an application and restarts nothing, and this Redis is published and not set up to keep data.
+    fn is_for_development(&self, redis: &Value) -> bool {
+        let has = |service: &Value, fields: &[&str]| fields.iter().any(|field| !service[field].is_null());
+        let any_has = |fields| self.model["services"].as_object().is_some_and(|all| all.values().any(|service| has(service, fields)));
+        let is_bare = list(redis, "/volumes").is_empty() && !has(redis, &["command", "entrypoint", "build"]);
+        is_bare && !list(redis, "/ports").is_empty() && any_has(&["build"]) && !any_has(&["restart", "deploy"])
+    }
+
     /// What holds for a Redis alone: its image's volume, and what its host makes of it.
     fn around(&self, set: &mut ManifestSet, redis: &Redis) {
         let (id, port, dir) = (&redis.server.id, redis.server.port, &redis.data.dir);
@@ -312,6 +322,9 @@ impl Project {
             let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");
             set.remarks.push((place("network_mode", ""), words));
         }
+        if self.is_for_development(service) {
+            object.places.insert(FOR_DEVELOPMENT.to_owned(), place("image", ""));
+        }
         let by_deploy =
             service.pointer("/deploy/restart_policy").is_some_and(|policy| matches!(text(policy, "/condition"), "any" | "always"));
         if !by_deploy && !matches!(text(service, "/restart"), "always" | "unless-stopped") {
@@ -333,6 +346,11 @@ impl Object {
     /// Where a Redis of a Compose file lacks a restart policy that covers a reboot.
     pub(crate) fn missing_restart_policy(&self) -> Option<Place> {
         self.places.get(NO_RESTART).cloned()
+    }
+
+    /// Whether it is a Redis of a Compose project for development.
+    pub(crate) fn is_for_development(&self) -> bool {
+        self.places.contains_key(FOR_DEVELOPMENT)
     }
 
     /// Where a Redis of a Compose file publishes its port to other machines.

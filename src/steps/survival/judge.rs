@@ -128,7 +128,7 @@ impl World {
                 stalled: observation.stall.clone(),
                 connections: observation.connections.clone(),
                 purpose: run.plan.usage.purpose.clone(),
-                may_lose_data: rules::tolerates_loss(&run.plan.usage),
+                may_lose_data: rules::tolerates_loss(&run.plan.usage, &run.plan.redis),
                 findings,
                 ..empty.details.clone()
             },
