@@ -17,7 +17,7 @@ impl Server {
     pub(crate) fn is_behind(&self, host: &str) -> bool {
         let first = host.split('.').next().unwrap_or(host);
         let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| name == self.id.workload.name && number.parse::<u32>().is_ok());
-        is_pod || self.services.iter().any(|service| service.key.name == first)
+        is_pod && self.id.workload.kind == "StatefulSet" || self.services.iter().any(|service| service.key.name == first)
     }
 
     pub(crate) fn names_as_master(&self, other: &Self) -> bool {
