@@ -79,6 +79,10 @@ impl Releases {
         let field = Field { object, at: at.to_owned(), line };
         let mut probes = installed.probes.lock().await;
         for (key, leaf, other) in installed.candidates(&field, &words.to_lowercase()) {
+            // An unset `hostPath` replaces any volume, but is no remedy.
+            if key.to_lowercase().ends_with("hostpath") && leaf.value.as_str().is_none_or(str::is_empty) {
+                continue;
+            }
             if !probes.contains_key(&key) {
                 probes.insert(key.clone(), installed.prepared.with(&key, &other).await.ok());
             }
