@@ -22,12 +22,13 @@ use std::collections::BTreeMap;
 const LOSSES: [&str; 4] = ["data-on-no-volume", "data-on-temporary-volume", "persistence-off", "snapshot-only"];
 const EVICTIONS: [&str; 2] = ["eviction-drops-data", "cache-and-queue-share-redis"];
 /// The other rules that matter only if the data does.
-const RISKS: [&str; 10] = [
+const RISKS: [&str; 11] = [
     "appendfsync-everysec",
     "appendfsync-no",
     "empty-master-wipes-replicas",
     "floating-image-tag",
     "grace-period-too-short",
+    "memory-request-below-maxmemory",
     "old-data-not-persistent",
     "pods-overlap",
     "ready-while-loading",

@@ -58,3 +58,10 @@ fn a_queue_may_choose_unbounded_memory(#[case] setting: &str, #[case] expected: 
     let repository = Repository::of(&[("compose.yaml", &compose), ("redis-conformance.yaml", "uses: {redis: queue}\n")]);
     assert_eq!(ids(&repository, "check"), expected);
 }
+
+#[rstest]
+fn a_low_memory_request_matters_unless_redis_is_a_cache(#[values("cache", "queue")] kind: &str) {
+    let redis = TEMPORARY.replace("volumeMounts", "args: [--maxmemory, 64mb], resources: {requests: {memory: 32Mi}}, volumeMounts");
+    let repository = Repository::of(&[("redis.yaml", &redis), ("redis-conformance.yaml", &format!("uses: {{redis: {kind}}}\n"))]);
+    assert_eq!(ids(&repository, "check").contains(&"memory-request-below-maxmemory".to_owned()), kind == "queue");
+}

@@ -35,7 +35,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_unbounded = facts.redis.maxmemory()?.is_none()
         && facts.redis.memory_limit(facts.set).is_none()
         && facts.set.of_kind("LimitRange", &facts.redis.server.id.workload.namespace).is_empty();
-    // `maxmemory 0` is a choice, which suits a queue or a store.
-    let is_chosen = facts.usage.hides_findings && facts.usage.needs_data() && facts.redis.server.config.value("maxmemory").is_some();
+    // `maxmemory 0` is a choice, which suits every use but a cache.
+    let is_chosen =
+        facts.usage.hides_findings && facts.usage.kind() != Some(Use::Cache) && facts.redis.server.config.value("maxmemory").is_some();
     (is_unbounded && !is_chosen).then(|| facts.warn(WHY))
 }
