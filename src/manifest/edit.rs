@@ -21,10 +21,14 @@ pub(crate) enum Edit {
     Set { place: Place, is_entry: bool, keys: Vec<String>, value: Value },
     /// Appends to the list of the key at `place`, or to its command line if that is one text.
     Push { place: Place, values: Vec<Value> },
+    /// Puts entries before those of the block list of the key at `place`.
+    Prepend { place: Place, values: Vec<Value> },
     /// Replaces the first `from` behind the first `after`, from the line of `place` on.
     Replace { place: Place, after: String, from: String, to: String },
     /// Inserts lines above this one, with its indentation.
     Insert { place: Place, lines: Vec<String> },
+    /// Appends a line to the file.
+    Append { place: Place, line: String },
     /// Removes this line.
     Remove { place: Place },
     /// Appends a document to the file.
@@ -59,8 +63,12 @@ impl Edit {
 
     pub(crate) fn file(&self) -> Option<&Path> {
         match self {
-            Self::Set { place, .. } | Self::Push { place, .. } | Self::Replace { place, .. } => Some(&place.file),
-            Self::Insert { place, .. } | Self::Remove { place } | Self::Document { place, .. } => Some(&place.file),
+            Self::Set { place, .. } | Self::Push { place, .. } | Self::Prepend { place, .. } | Self::Replace { place, .. } => {
+                Some(&place.file)
+            }
+            Self::Insert { place, .. } | Self::Append { place, .. } | Self::Remove { place } | Self::Document { place, .. } => {
+                Some(&place.file)
+            }
             Self::FirstOf(edits) => edits.first()?.file(),
         }
     }
@@ -84,6 +92,13 @@ impl Edit {
                 let node = syntax.find(text, place, false)?;
                 (if node.is_list { with_entries(text, node, values, style)? } else { with_words(text, node, values)? }, node.range.clone())
             }
+            Self::Prepend { place, values } => {
+                let list = syntax.find(text, place, false).filter(|node| node.is_list && !node.is_flow)?;
+                let (indent, colon) = (list.dash(text)?, list.key?.0);
+                let end = colon + text[colon..].find(['\r', '\n'])?;
+                let entries = values.iter().map(|value| format!("\n{:indent$}- {}", "", style.entry(value, indent + 2)));
+                ((end..end, entries.collect()), list.range.clone())
+            }
             Self::Replace { place, after, from, to } => {
                 let start = line_start(text, place.line)?;
                 let is_near = |(index, line): &(usize, &str)| *index < REACH || indentation(line) > indentation(&text[start..]);
@@ -103,10 +118,8 @@ impl Edit {
                 let line = text[start..].split_inclusive('\n').next()?;
                 ((start..start + line.len(), String::new()), start + indentation(line)..start + indentation(line))
             }
-            Self::Document { object, .. } => {
-                let start = if text.ends_with('\n') { "" } else { "\n" };
-                return Some((text.len()..text.len(), format!("{start}---{}\n", style.fields(object, 0))));
-            }
+            Self::Append { line, .. } => return Some(at_end(text, line)),
+            Self::Document { object, .. } => return Some(at_end(text, &format!("---{}", style.fields(object, 0)))),
             Self::FirstOf(edits) => return edits.iter().find_map(|edit| edit.splice(text, syntax)),
         };
         Some(splice).filter(|_| !syntax.is_shared(&changed))
@@ -127,6 +140,11 @@ impl Edit {
         }
         Some(edited + &text[done..])
     }
+}
+
+fn at_end(text: &str, lines: &str) -> Splice {
+    let start = if text.ends_with('\n') { "" } else { "\n" };
+    (text.len()..text.len(), format!("{start}{lines}\n"))
 }
 
 fn replaced(text: &str, node: &Node, value: &Value, style: Style) -> Splice {
@@ -247,6 +265,12 @@ spec:
 
     #[rstest::rstest]
     #[case::a_block_entry("a:\n  - b: 1\n", push(&[json!({"b": 2, "c": ["dd"]})]), "a:\n  - b: 1\n  - b: 2\n    c:\n      - dd\n")]
+    #[case::first_entries(
+        "a: # b\n  - \"cc\" # d\n",
+        Edit::Prepend { place: at(1, 1), values: vec!["one\ntwo\n".into(), "sh".into()] },
+        "a: # b\n  - |\n    one\n    two\n  - sh\n  - \"cc\" # d\n"
+    )]
+    #[case::a_last_line("# a\nport 1", Edit::Append { place: at(2, 0), line: "hz 2".into() }, "# a\nport 1\nhz 2\n")]
     #[case::a_flow_entry("a:\n- {b: 1}\n", push(&[json!({"b": 2})]), "a:\n- {b: 1}\n- {b: 2}\n")]
     #[case::four_spaces("a:\n    b: 1\n", set(1, 1, &["c", "d"], json!(2)), "a:\n    b: 1\n    c:\n        d: 2\n")]
     #[case::a_script("a: [sh]\nb: 1\n", set(1, 1, &[], json!(["sh", "one\ntwo\n"])), "a:\n  - sh\n  - |\n    one\n    two\nb: 1\n")]

@@ -154,8 +154,12 @@ impl Facts<'_> {
         let passes_words = has_args || !own.is_empty();
         let start = ["exec"].into_iter().chain(program.as_deref()).chain(passes_words.then_some("\"$@\"")).chain([arguments]);
         let script: String = lines.iter().chain([&Vec::from_iter(start).join(" ")]).flat_map(|line| [line.trim_end(), "\n"]).collect();
-        let words: Vec<Value> = ["sh", "-c", &script].into_iter().chain(passes_words.then_some("sh")).map(Value::from).chain(own).collect();
-        Some(Edit::set(container.workload.object, &format!("{}/command", container.pointer), words))
+        let words: Vec<Value> = ["sh", "-c", &script].into_iter().chain(passes_words.then_some("sh")).map(Value::from).collect();
+        let (object, at) = (container.workload.object, format!("{}/command", container.pointer));
+        // Words that stay keep their quotes and comments.
+        let stays = container.json["command"].as_array() == Some(&own);
+        let prepend = stays.then(|| Edit::Prepend { place: object.place_of(&at), values: words.clone() });
+        Some(Edit::FirstOf(prepend.into_iter().chain([Edit::set(object, &at, [words, own].concat())]).collect()))
     }
 
     /// The DNS name of a pod of the server's StatefulSet.
@@ -241,6 +245,10 @@ impl Facts<'_> {
         let written =
             config.names().filter_map(|name| Some((name, &config.setting(name)?.place))).find(|(name, place)| is_in_a_file(name, place));
         match written {
+            // At the end of a config file it parts no comment from its setting.
+            Some((_, place)) if place.file.extension().is_some_and(|extension| extension == "conf") => {
+                Some(vec![Edit::Append { place: place.clone(), line: format!("{name} {value}") }])
+            }
             Some((_, place)) => Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("{name} {value}")] }]),
             None => self.add_arguments(server, &[&format!("--{name}"), value]),
         }

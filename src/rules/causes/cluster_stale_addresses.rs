@@ -41,9 +41,19 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, port) = (&facts.redis.server, facts.redis.server.port);
     let first = facts.pod_name(server, 0).filter(|_| facts.value("lifecycle/postStart").is_none())?;
     let (peer, last) = (first.replacen("-0.", "-$ordinal.", 1), facts.pods() - 1);
+    let login = match &facts.redis.password {
+        Some(password) => {
+            let variables = facts.set.environment(&facts.container(server)?);
+            let is_known = password.value.is_some() || password.source.is_some();
+            let variable =
+                variables.iter().find(|variable| is_known && (&variable.value, &variable.source) == (&password.value, &password.source))?;
+            format!("export REDISCLI_AUTH=\"${}\"\n", variable.name)
+        }
+        None => String::new(),
+    };
     let script = format!(
         "# Find the other nodes at their new addresses. A node that knows none is left alone.
-for round in $(seq 30); do
+{login}for round in $(seq 30); do
   sleep 2
   redis-cli -p {port} cluster nodes | grep -q fail || continue
   for ordinal in $(seq 0 {last}); do

@@ -61,7 +61,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     )
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let directory = facts.redis.data.dir.as_str();
     let (server, workload) = (&facts.redis.server, facts.workload(&facts.redis.server)?);
     if let Some(mount) = claim_mount(facts) {

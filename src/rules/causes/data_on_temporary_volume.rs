@@ -62,7 +62,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     Some(facts.warn(format!("{what} goes with the pod: {} is on a temporary volume", data.dir)).at(place))
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, object) = (&facts.redis.server, facts.object().filter(|_| facts.pods() == 1)?);
     if object.is_of_compose() {
         return object.named_volume(&facts.redis.data.dir);

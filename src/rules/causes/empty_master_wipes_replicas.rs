@@ -1,6 +1,10 @@
 //! A master restarts without its data and the replicas copy that.
 
-use crate::rules::{Facts, Rule, context::Context, explanation::Explanation, logs};
+use crate::{
+    manifest::{Edit, roles::Volume},
+    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    verdict::finding::Finding,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "empty-master-wipes-replicas",
@@ -13,7 +17,7 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  save \"\"",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
     ]),
-    repair: Some(super::persistence_off::repair),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
@@ -43,4 +47,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     is_forgetful.then(|| {
         facts.warn_of("save", "a master that restarts before the Sentinels notice would wipe its replicas: it writes nothing to disk")
     })
+}
+
+/// The append-only file helps only on a volume that outlives the pod.
+fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    let volume = match &facts.redis.data.volume {
+        Volume::Container => super::data_on_no_volume::repair(facts, finding),
+        volume if volume.outlives_the_pod() => None,
+        _ => super::data_on_temporary_volume::repair(facts, finding),
+    };
+    Some([super::persistence_off::repair(facts, finding)?, volume.unwrap_or_default()].concat())
 }

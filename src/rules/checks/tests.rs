@@ -92,3 +92,22 @@ fn the_announced_name_reaches_redis_and_the_sentinels_use_it(#[case] args: &str,
     assert!(scripts.is_some_and(|text| text.ends_with(script)) && edited.contains("announce-hostnames yes"), "{edited}");
     assert!(Roles::of(&after).redis[0].server.config.setting("replica-announce-ip").is_some(), "{edited}");
 }
+
+#[rstest::rstest]
+#[case::an_empty_master("empty-master-wipes-replicas", &["appendonly yes\n    dir", "volumeClaimTemplates"])]
+#[case::a_cluster_with_a_password("cluster-stale-addresses", &["export REDISCLI_AUTH=\"$PASSWORD\"", "cluster meet"])]
+fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
+    let container = "{args: [/conf/redis.conf, --requirepass, $(PASSWORD)], env: [{name: PASSWORD, value: example}]}";
+    let yaml = set(&format!("redis.conf: |\n  appendonly no\n  dir /var\ncontainer: {container}\nspec: {{serviceName: redis}}\nvolume: {{emptyDir: {{}}, persistentVolumeClaim: null}}")).to_yaml().expect("YAML");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let mut finding = findings(&before).remove(0);
+    finding.id = id.into();
+    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
+    assert!(parts.iter().all(|part| edited.contains(part) && !yaml.contains(part)), "{edited}");
+}
+
+#[rstest::rstest]
+fn only_a_stateful_set_has_numbered_pods(#[values("StatefulSet", "Deployment")] kind: &str) {
+    let roles = Roles::of(&set(&format!("kind: {kind}")));
+    assert_eq!(roles.redis[0].server.is_behind("redis-0.redis"), kind == "StatefulSet");
+}
