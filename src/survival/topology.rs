@@ -183,9 +183,12 @@ impl View {
         let is_up = |flags: &str| {
             !["fail", "fail?", "handshake", "noaddr", "disconnected"].iter().any(|bad| flags.split(',').any(|flag| flag == *bad))
         };
+        let is_unsynced = |redis: &Redis| redis.follows.is_some() && !self.masters().any(|(_, master)| redis.is_synced_with(master));
         for (other, its_own) in self.redis().filter_map(|(other, redis)| Some((other, redis.myself()?))) {
             // Masters vote only for a node that they already know as a replica, and that knows the epoch and slots of its master.
             let text = match redis.cluster.iter().find(|node| node.id == its_own.id) {
+                // A replica that keeps trying to sync gossips late. Its sync is the problem.
+                Some(node) if is_up(&node.flags) && (is_unsynced(redis) || other.redis().is_some_and(is_unsynced)) => continue,
                 Some(node)
                     if is_up(&node.flags) && !its_own.slots.is_empty() && (node.epoch, &node.slots) != (its_own.epoch, &its_own.slots) =>
                 {
@@ -197,7 +200,7 @@ impl View {
             };
             return Some(Problem::of(ProblemKind::ClusterSplit, member, text));
         }
-        let host = redis.follows.as_ref().filter(|_| !self.masters().any(|(_, master)| redis.is_synced_with(master)))?;
+        let host = redis.follows.as_ref().filter(|_| is_unsynced(redis))?;
         Some(Problem::of(ProblemKind::ReplicaNotSynced, member, format!("{} is not in sync with its master {host}", member.pod)))
     }
 
@@ -227,5 +230,25 @@ impl View {
             }
         }
         problems
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ProblemKind, View};
+    use serde_json::json;
+
+    #[rstest::rstest]
+    #[case::in_sync(true, ProblemKind::ClusterSplit)]
+    #[case::not_in_sync(false, ProblemKind::ReplicaNotSynced)]
+    fn an_outdated_role_splits_a_cluster_only_once_the_replica_is_in_sync(#[case] link_up: bool, #[case] expected: ProblemKind) {
+        let nodes = |a: &str, b: &str| json!([{"id": "a", "flags": a, "slots": [[0, 16383]]}, {"id": "b", "flags": b}]);
+        let members = json!([
+            {"pod": "a", "state": {"redis": {"cluster": nodes("myself,master", "master")}}},
+            {"pod": "b", "state": {"redis": {"cluster": nodes("master", "myself,slave"), "follows": "a", "link_up": link_up}}},
+        ]);
+        let view: View = serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
+        let kinds: Vec<_> = view.redis().filter_map(|(member, redis)| Some(view.link_problem(member, redis)?.kind)).collect();
+        assert_eq!(kinds, [expected]);
     }
 }
