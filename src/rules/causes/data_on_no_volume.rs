@@ -47,8 +47,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (append_only, saves) = facts.persistence().filter(|_| data.volume == Volume::Container && facts.redis.unknown_dir.is_none())?;
     let Some(mount) = claim_mount(facts) else {
         let what = if append_only { "the append-only file" } else { "the data" };
-        let may_be_needed = facts.usage.kind().is_none() && facts.pods() == 1 && facts.sentinels().is_empty();
-        let matters = append_only || (facts.usage.needs_data() || may_be_needed) && !facts.redis.replicates;
+        let matters = append_only || facts.usage.needs_data() && !facts.redis.replicates;
         return matters.then(|| facts.warn(format!("{what} goes with the container: {} is on no volume", data.dir)));
     };
     let explanation = facts.warn(format!("the claim keeps nothing: the data directory {} is on no volume", data.dir));
