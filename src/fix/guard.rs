@@ -5,6 +5,7 @@ mod tests;
 
 use crate::manifest::{
     Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+    applications::is_for_readers,
     roles::{Redis, Server},
 };
 use std::collections::BTreeSet;
@@ -78,6 +79,9 @@ pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
     }
     for redis in &old.roles.redis {
         let Some(twin) = new.redis(&redis.server) else { continue };
+        if let Some(service) = new.service_for_writes(twin).filter(|_| twin.replicates && !redis.replicates) {
+            return Err(format!("{service} would send writes to replicas, because it selects the pods of {}", twin.server.id.workload));
+        }
         passed.risks.extend(memory_risk(&old, redis, twin));
         passed
             .preparations
@@ -112,6 +116,13 @@ fn with_old_names(before: &ManifestSet, after: &ManifestSet) -> ManifestSet {
 impl Side<'_> {
     fn redis(&self, server: &Server) -> Option<&Redis> {
         self.roles.redis.iter().find(|redis| is_same(&redis.server, server))
+    }
+
+    /// A Service that spreads clients over the pods of this Redis, and offers them no Sentinel.
+    fn service_for_writes<'r>(&self, redis: &'r Redis) -> Option<&'r ObjectKey> {
+        let of_sentinels = || self.roles.sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
+        let mut keys = redis.server.services.iter().filter(|service| !service.headless).map(|service| &service.key);
+        keys.find(|key| !is_for_readers(&key.name) && of_sentinels().all(|service| service.key != **key))
     }
 
     /// The servers of the subject, or behind it, with those that replicate or watch them. All, if the subject is none of these.
@@ -219,10 +230,11 @@ fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {
     let recreates = |object: &Object| object.str_at("/spec/strategy/type") == Some("Recreate");
     let patch = r#"'[{"op":"replace","path":"/spec/strategy","value":{"type":"Recreate"}}]'"#;
+    let namespace = if old.namespace() == "default" { String::new() } else { format!(" --namespace {}", old.namespace()) };
     (!recreates(old) && recreates(new)).then(|| {
         format!(
             "Server-side apply, as in Flux, refuses `Recreate` while the live Deployment has its default `rollingUpdate`. Run once: \
-            kubectl patch deployment {} --type json -p {patch}",
+            kubectl patch deployment {}{namespace} --type json -p {patch}",
             old.name()
         )
     })

@@ -108,3 +108,20 @@ fn a_lower_maxmemory_is_a_risk_and_recreate_needs_a_patch() {
     let passed = judged([(0, "REDIS/args/5", "32mb".into()), (0, "/spec/strategy/type", "Recreate".into())]).expect("it passes");
     assert!(passed.risks[0].contains("below 32 MiB") && passed.preparations[0].contains("kubectl patch deployment redis"), "{passed:?}");
 }
+
+#[test]
+fn no_pod_behind_a_service_for_writes_becomes_a_replica() {
+    let script = "case $HOSTNAME in *-0) ;; *) role='--replicaof redis-0.redis 6380' ;; esac\nexec docker-entrypoint.sh \"$@\" $role";
+    let follow: Change = (0, "REDIS/command", json!(["sh", "-c", script, "sh"]));
+    let dropped = judged([follow.clone()]).expect_err("it is dropped");
+    assert!(dropped.starts_with("Service default/redis would send writes to replicas"), "{dropped}");
+    judged([follow, (4, "/spec/clusterIP", "None".into())]).expect("a headless Service passes");
+}
+
+#[test]
+fn the_patch_names_the_namespace() {
+    let set = ManifestSet::parse(&SET.replacen("{name: redis}", "{name: redis, namespace: shop}", 1), "a.yaml").expect("a set");
+    let mut new = set.objects[0].clone();
+    pointer::set(&mut new.json, "/spec/strategy/type", "Recreate".into());
+    assert!(strategy_patch((&set.objects[0], &new)).is_some_and(|step| step.contains("deployment redis --namespace shop ")));
+}
