@@ -245,7 +245,7 @@ impl Facts<'_> {
         let written =
             config.names().filter_map(|name| Some((name, &config.setting(name)?.place))).find(|(name, place)| is_in_a_file(name, place));
         match written {
-            // At the end of a config file it parts no comment from its setting.
+            // Above a setting, the new line would separate it from its comment.
             Some((_, place)) if place.file.extension().is_some_and(|extension| extension == "conf") => {
                 Some(vec![Edit::Append { place: place.clone(), line: format!("{name} {value}") }])
             }

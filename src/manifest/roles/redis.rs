@@ -114,6 +114,10 @@ fn password(seen: &Seen<'_>, config: &Config) -> Option<Password> {
 }
 
 impl Redis {
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.server.config.is_on("cluster-enabled", false)
+    }
+
     /// The settings that decide what it keeps and that the manifests do not show, each with the reason.
     pub(crate) fn unknown_settings(&self) -> Vec<(&'static str, Unknown)> {
         let config = &self.server.config;

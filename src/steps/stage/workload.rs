@@ -34,10 +34,9 @@ pub(in crate::steps) struct Redis {
 
 /// Whether the Redis of a set are one master with its replicas, or the nodes of one cluster.
 fn is_one_deployment(roles: &Roles) -> bool {
-    let is_node = |redis: &&roles::Redis| redis.server.config.is_on("cluster-enabled", false);
-    let masters = roles.redis.iter().filter(|redis| !redis.replicates && !is_node(redis)).count();
+    let masters = roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
     let parts = peers(roles, &roles.redis[0]).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-    parts == roles.redis.len() && masters + usize::from(roles.redis.iter().any(|redis| is_node(&redis))) <= 1
+    parts == roles.redis.len() && masters + usize::from(roles.redis.iter().any(roles::Redis::is_cluster)) <= 1
 }
 
 impl Redis {

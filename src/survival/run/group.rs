@@ -15,12 +15,8 @@ use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 
-fn is_cluster(redis: &roles::Redis) -> bool {
-    redis.server.config.is_on("cluster-enabled", false)
-}
-
 fn may_replicate(redis: &roles::Redis) -> bool {
-    redis.replicates || redis.hidden_start.is_some() || is_cluster(redis)
+    redis.replicates || redis.hidden_start.is_some() || redis.is_cluster()
 }
 
 /// The Redis itself, then each Redis and Sentinel that may belong to it. The flag is set for Sentinels.
@@ -32,7 +28,7 @@ pub(crate) fn peers<'r>(roles: &'r Roles, redis: &'r roles::Redis) -> Vec<(&'r r
     };
     let others = roles.redis.iter().filter(|other| other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis)));
     // A Cluster needs no Sentinels, so those that do not name it belong to another Redis if there is one.
-    let takes_any = !is_cluster(redis) || roles.redis.iter().filter(|other| is_near(&other.server)).all(is_cluster);
+    let takes_any = !redis.is_cluster() || roles.redis.iter().filter(|other| is_near(&other.server)).all(roles::Redis::is_cluster);
     let sentinels = roles.sentinels.iter().map(|sentinel| &sentinel.server);
     let sentinels =
         sentinels.filter(|server| takes_any || server.id.workload == redis.server.id.workload || server.names_as_master(&redis.server));

@@ -14,6 +14,7 @@ use crate::{
     wait::Poll,
 };
 use serde_json::json;
+use std::collections::BTreeSet;
 
 impl Run {
     /// Rolls the plan out while clients write. Unless the API server refuses it, [`Self::successor`] then has the run that goes on.
@@ -180,7 +181,8 @@ impl Run {
 
     /// Scales the workloads of the `old` pods to zero and back. A pod that is only deleted comes back, and may get the volume again.
     async fn release_volumes(&self, previous: &Self, old: &[Member]) -> Result {
-        for member in old {
+        let mut scaled = BTreeSet::new();
+        for member in old.iter().filter(|member| scaled.insert(&member.workload)) {
             let workload = &previous.deployment.server(member)?.role.id.workload;
             let Some(live) = self.target().get(workload).await? else { continue };
             self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
