@@ -55,9 +55,12 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         "# Find the other nodes at their new addresses. A node that knows none is left alone.
 {login}for round in $(seq 30); do
   sleep 2
-  redis-cli -p {port} cluster nodes | grep -q fail || continue
+  redis-cli -p {port} cluster nodes | grep -qE 'fail|noaddr' || continue
   for ordinal in $(seq 0 {last}); do
-    redis-cli -p {port} cluster meet $(getent hosts {peer} | cut -d ' ' -f 1) {port}
+    for ip in $(getent hosts {peer} | cut -d ' ' -f 1); do
+      # Meeting a known address again would disturb an election.
+      redis-cli -p {port} cluster nodes | grep -qF \" $ip:\" || redis-cli -p {port} cluster meet $ip {port}
+    done
   done
 done >/dev/null 2>&1 &
 "

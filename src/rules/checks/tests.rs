@@ -95,7 +95,7 @@ fn the_announced_name_reaches_redis_and_the_sentinels_use_it(#[case] args: &str,
 
 #[rstest::rstest]
 #[case::an_empty_master("empty-master-wipes-replicas", &["appendonly yes\n    dir", "volumeClaimTemplates"])]
-#[case::a_cluster_with_a_password("cluster-stale-addresses", &["export REDISCLI_AUTH=\"$PASSWORD\"", "cluster meet"])]
+#[case::a_cluster_with_a_password("cluster-stale-addresses", &["export REDISCLI_AUTH=\"$PASSWORD\"", "\" $ip:\" || redis-cli -p 6379 cluster meet $ip"])]
 fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
     let container = "{args: [/conf/redis.conf, --requirepass, $(PASSWORD)], env: [{name: PASSWORD, value: example}]}";
     let yaml = set(&format!("redis.conf: |\n  appendonly no\n  dir /var\ncontainer: {container}\nspec: {{serviceName: redis}}\nvolume: {{emptyDir: {{}}, persistentVolumeClaim: null}}")).to_yaml().expect("YAML");
@@ -104,6 +104,26 @@ fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
     finding.id = id.into();
     let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
     assert!(parts.iter().all(|part| edited.contains(part) && !yaml.contains(part)), "{edited}");
+}
+
+#[rstest::rstest]
+#[case::its_name("redis-1.redis", "")]
+#[case::its_address("10.0.0.1", "")]
+#[case::another_pod("redis-10.redis", "replicaof redis-10.redis 6379\n")]
+fn a_repaired_script_follows_every_master_but_itself(#[case] master: &str, #[case] config: &str) {
+    let script = "M=$(ask get-master-addr-by-name m)\necho \"replicaof $M 6379\" >> redis.conf\nexit\nredis-server redis.conf\n";
+    let yaml = set(&format!("container: {{args: [sh, -c, {script:?}]}}")).to_yaml().expect("YAML");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let mut finding = crate::rules::failed_start(before.objects[0].key().to_string(), "no master".into(), None);
+    finding.id = "no-master".into();
+    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
+    let after = ManifestSet::parse(&edited, "example.yaml").expect("a set");
+    let script = after.objects[0].str_at("/spec/template/spec/containers/0/args/2").expect("a script");
+    let pod = format!("ask() {{ echo {master}; }}; hostname() {{ [ $# = 0 ] && echo redis-1 || echo 10.0.0.1; }}; touch redis.conf");
+    let folder = tempfile::tempdir().expect("a folder");
+    let status = std::process::Command::new("sh").args(["-ec", &format!("{pod}\n{script}")]).current_dir(&folder).status();
+    assert!(status.expect("a shell").success(), "{script}");
+    assert_eq!(std::fs::read_to_string(folder.path().join("redis.conf")).expect("the config"), config);
 }
 
 #[rstest::rstest]
