@@ -41,6 +41,15 @@ pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
     let indices = [Index::of(before), Index::of(&after)];
     let [old, new] = indices.each_ref().map(|set| Side { set, roles: Roles::of_index(set) });
     let own = old.deployment_of(subject);
+    let sentinels = old.roles.sentinels.iter().map(|sentinel| &sentinel.server);
+    for sentinel in sentinels.filter(|server| server.id.workload.to_string() == subject && !old.runs_redis(&server.id.workload)) {
+        if let Some(cluster) = old.roles.redis.iter().find(|redis| redis.is_cluster() && sentinel.names_as_master(&redis.server)) {
+            return Err(format!(
+                "these Sentinels watch {}, a Cluster, which fails over by itself; remove them",
+                cluster.server.id.workload
+            ));
+        }
+    }
     let mut passed = Passed { workloads: own.iter().map(|server| server.id.workload.to_string()).collect(), ..Passed::default() };
     for difference in before.differences(&after) {
         let (key, is_whole) = (&difference.key, difference.pointer.is_empty());
@@ -116,6 +125,10 @@ fn with_old_names(before: &ManifestSet, after: &ManifestSet) -> ManifestSet {
 impl Side<'_> {
     fn redis(&self, server: &Server) -> Option<&Redis> {
         self.roles.redis.iter().find(|redis| is_same(&redis.server, server))
+    }
+
+    fn runs_redis(&self, workload: &ObjectKey) -> bool {
+        self.roles.redis.iter().any(|redis| redis.server.id.workload == *workload)
     }
 
     /// A Service that spreads clients over the pods of this Redis, and offers them no Sentinel.

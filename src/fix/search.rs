@@ -126,6 +126,8 @@ impl Search<'_> {
         let Progress { tree, targets, fixes, mut dropped, guarantees, redactor, .. } = progress;
         let unfixed: Vec<Reported> = targets.iter().flat_map(|target| target.trial.failures(&target.required())).collect();
         dropped.retain(|one| unfixed.iter().any(|Reported { finding, .. }| (&finding.id, &finding.subject) == (&one.id, &one.subject)));
+        let mut seen = BTreeSet::new();
+        dropped.retain(|one| seen.insert((one.id.clone(), one.subject.clone(), one.reason.clone())));
         let (first, last): (Vec<Trial>, Vec<Trial>) = targets.into_iter().map(|target| (target.first, target.trial)).unzip();
         let mut results = [first, last].map(Trial::together).map(|trial| (trial.verdict, trial.ending));
         results.iter_mut().zip(guarantees).for_each(|(result, ending)| result.1 = ending);
@@ -193,7 +195,7 @@ impl Search<'_> {
     async fn repair(&self, index: usize, progress: &mut Progress) -> Result<(), Problem> {
         let (mut given_up, most, required) = (BTreeSet::new(), progress.fixes.len() + MOST_FIXES, progress.targets[index].required());
         let key = |failure: &Reported| (failure.finding.id.clone(), failure.finding.subject.clone());
-        let mut is_thorough = false;
+        let (mut is_thorough, mut retried) = (false, BTreeSet::new());
         loop {
             let (tree, targets, fixes, dropped, known) =
                 (progress.tree.clone(), progress.targets.clone(), progress.fixes.len(), progress.dropped.len(), given_up.clone());
@@ -205,7 +207,15 @@ impl Search<'_> {
                 match open.into_iter().next() {
                     Some(failure) => {
                         let key = key(&failure);
-                        given_up.extend((!self.try_change(index, failure, progress).await?).then_some(key));
+                        if self.try_change(index, failure, progress).await? {
+                            // An earlier change may have failed by the fault that this one removed.
+                            let tried = progress.dropped.iter().filter(|one| !one.diff.is_empty());
+                            for key in tried.map(|one| (one.id.clone(), one.subject.clone())).filter(|key| retried.insert(key.clone())) {
+                                given_up.remove(&key);
+                            }
+                        } else {
+                            given_up.insert(key);
+                        }
                     }
                     None if target.trial.is_partial => {
                         (self.request.progress)("testing the changes with all events");

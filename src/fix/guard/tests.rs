@@ -125,3 +125,18 @@ fn the_patch_names_the_namespace() {
     pointer::set(&mut new.json, "/spec/strategy/type", "Recreate".into());
     assert!(strategy_patch((&set.objects[0], &new)).is_some_and(|step| step.contains("deployment redis --namespace shop ")));
 }
+
+#[rstest::rstest]
+fn sentinels_are_repaired_unless_they_watch_a_cluster(#[values("yes", "no")] cluster: &str) {
+    let workload = |name: &str, arguments: &str| {
+        let pod =
+            format!("{{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: a, image: redis, args: [{arguments}]}}]}}}}");
+        let spec = format!("{{serviceName: {name}, selector: {{matchLabels: {{app: {name}}}}}, template: {pod}}}");
+        format!("---\n{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: {name}}}, spec: {spec}}}\n")
+    };
+    let yaml = workload("redis", &format!("--cluster-enabled, '{cluster}'"))
+        + &workload("sentinel", "redis-sentinel, /a.conf, --sentinel monitor m redis-0.redis 6379 2");
+    let set = ManifestSet::parse(&yaml, "a.yaml").expect("a set");
+    let reason = judge(&set, &set, "StatefulSet default/sentinel").err();
+    assert_eq!(reason.map(|reason| reason.contains("watch StatefulSet default/redis, a Cluster")), (cluster == "yes").then_some(true));
+}
