@@ -42,9 +42,17 @@ fn monitors_no_host(log: &str) -> bool {
 
 /// A script that looks for the master finds none at the first start, and leaves the host empty.
 fn default_master(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let lines = facts.lines(&facts.sentinels().first().filter(|_| monitors_no_host(&finding.text))?.server);
+    let sentinel = &facts.sentinels().first().filter(|_| monitors_no_host(&finding.text))?.server;
+    let lines = facts.lines(sentinel);
     let (variable, place) =
         lines.iter().find_map(|(line, place)| Some((line.split_once("sentinel monitor ")?.1.split(' ').nth(1)?, place)))?;
     let name = variable.strip_prefix('$')?.trim_matches(['{', '}']);
-    Some(vec![Edit::replace(place, "sentinel monitor ", variable, format!("${{{name}:-{}}}", facts.pod_name(&facts.redis.server, 0)?))])
+    // Clients in other namespaces get this name from the Sentinels.
+    let domain = facts.pod_name(sentinel, 0).map_or("", |_| ".$(hostname -d | cut -d. -f2-)");
+    Some(vec![Edit::replace(
+        place,
+        "sentinel monitor ",
+        variable,
+        format!("${{{name}:-{}{domain}}}", facts.pod_name(&facts.redis.server, 0)?),
+    )])
 }

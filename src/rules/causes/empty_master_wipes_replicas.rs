@@ -1,7 +1,7 @@
 //! A master restarts without its data and the replicas copy that.
 
 use crate::{
-    manifest::{Edit, roles::Volume},
+    manifest::{Edit, applications::Use, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     verdict::finding::Finding,
 };
@@ -49,8 +49,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     })
 }
 
-/// The append-only file helps only on a volume that outlives the pod.
+/// The append-only file helps only on a volume that outlives the pod. A cache that turns all persistence off means it.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    if facts.usage.kind() == Some(Use::Cache) && facts.persistence() == Some((false, false)) {
+        return None;
+    }
     let volume = match &facts.redis.data.volume {
         Volume::Container => super::data_on_no_volume::repair(facts, finding),
         volume if volume.outlives_the_pod() => None,

@@ -49,6 +49,9 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (name, theirs, port) = (&sentinel.monitors.first()?.name, &sentinel.server, server.port);
     let pods: Option<Vec<String>> = (0..theirs.replicas?).map(|ordinal| facts.pod_name(theirs, ordinal)).collect();
     let hosts = pods.map(|pods| pods.join(" ")).or_else(|| Some(theirs.services.first()?.key.name.clone()))?;
+    // A promoted replica that restarts without its data must not stay master: it would wipe the others.
+    let keeps_data = facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only);
+    let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
     let mut lines = vec![
         "# Follow the master that the Sentinels name, if any of them is up.".to_owned(),
         format!("for sentinel in {hosts}; do"),
@@ -58,7 +61,7 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         ),
         "  case $current in ''|*' '*) continue ;; esac".into(),
         format!("  role=\"--replicaof $current {port}\""),
-        "  case $current in $(hostname -i)|$HOSTNAME.*) role='--replicaof no one' ;; esac".into(),
+        format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}' ;; esac"),
         "  break".into(),
         "done".into(),
     ];

@@ -127,6 +127,19 @@ fn a_repaired_script_follows_every_master_but_itself(#[case] master: &str, #[cas
 }
 
 #[rstest::rstest]
+#[case::with_its_data("yes", "role='--replicaof no one'")]
+#[case::without_its_data("no", "role=''")]
+fn a_promoted_replica_restarts_as_master_only_with_its_data(#[case] append_only: &str, #[case] role: &str) {
+    let container = format!("{{args: [--replicaof, redis-0.redis, '6379', --appendonly, '{append_only}']}}");
+    let example = format!("sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {{serviceName: redis}}\ncontainer: {container}");
+    let yaml = set(&example).to_yaml().expect("YAML");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let finding = findings(&before).into_iter().find(|finding| finding.id == "second-master").expect("a warning");
+    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
+    assert!(edited.contains(role), "{edited}");
+}
+
+#[rstest::rstest]
 fn only_a_stateful_set_has_numbered_pods(#[values("StatefulSet", "Deployment")] kind: &str) {
     let roles = Roles::of(&set(&format!("kind: {kind}")));
     assert_eq!(roles.redis[0].server.is_behind("redis-0.redis"), kind == "StatefulSet");
