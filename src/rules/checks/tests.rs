@@ -75,6 +75,10 @@ fn each_example_fires_and_its_near_miss_does_not() {
     assert!(rules.len() >= 40, "{}", rules.len());
 }
 
+fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdict::finding::Finding) -> String {
+    Edit::apply(yaml, &repair(set, &Releases::default(), finding).expect("a repair")).expect("edits that fit")
+}
+
 /// The repair of a prediction is not observed by a run, so a useless edit would count as a fix.
 #[rstest::rstest]
 #[case::a_script("[sh, -c, 'exec redis-server --requirepass $(echo $A) # all']", "$(echo $A) --replica-announce-ip $HOSTNAME.redis # all")]
@@ -84,8 +88,7 @@ fn the_announced_name_reaches_redis_and_the_sentinels_use_it(#[case] args: &str,
     let yaml = set(&format!("sentinel.conf: |\n  {sentinel}\ncontainer: {{args: {args}}}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let finding = findings(&before).into_iter().find(|finding| finding.id == "sentinel-knows-redis-twice");
-    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding.expect("a warning")).expect("a repair"))
-        .expect("edits that fit");
+    let edited = repaired(&yaml, &before, &finding.expect("a warning"));
     let after = ManifestSet::parse(&edited, "example.yaml").expect("a set");
     let field = |field: &str| after.objects[0].str_at(&format!("/spec/template/spec/containers/0/{field}/2"));
     let scripts = field("command").or_else(|| field("args"));
@@ -102,7 +105,7 @@ fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let mut finding = findings(&before).remove(0);
     finding.id = id.into();
-    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
+    let edited = repaired(&yaml, &before, &finding);
     assert!(parts.iter().all(|part| edited.contains(part) && !yaml.contains(part)), "{edited}");
 }
 
@@ -116,7 +119,7 @@ fn a_repaired_script_follows_every_master_but_itself(#[case] master: &str, #[cas
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let mut finding = crate::rules::failed_start(before.objects[0].key().to_string(), "no master".into(), None);
     finding.id = "no-master".into();
-    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
+    let edited = repaired(&yaml, &before, &finding);
     let after = ManifestSet::parse(&edited, "example.yaml").expect("a set");
     let script = after.objects[0].str_at("/spec/template/spec/containers/0/args/2").expect("a script");
     let pod = format!("ask() {{ echo {master}; }}; hostname() {{ [ $# = 0 ] && echo redis-1 || echo 10.0.0.1; }}; touch redis.conf");
@@ -135,7 +138,7 @@ fn a_promoted_replica_restarts_as_master_only_with_its_data(#[case] append_only:
     let yaml = set(&example).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let finding = findings(&before).into_iter().find(|finding| finding.id == "second-master").expect("a warning");
-    let edited = Edit::apply(&yaml, &repair(&before, &Releases::default(), &finding).expect("a repair")).expect("edits that fit");
+    let edited = repaired(&yaml, &before, &finding);
     assert!(edited.contains(role), "{edited}");
 }
 
