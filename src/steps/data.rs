@@ -213,7 +213,7 @@ impl World {
         }
         let outages = Outage::each(&ledger.writes, &faults, None);
         if let Some(endless) = outages.last().filter(|outage| outage.recovery_time().is_none()) {
-            return Err(unless_stalled(&run, Failure::violated(format!("writes never came through again: {endless}"))));
+            return Err(unless_stalled(&run, Failure::violated(endless.to_string())));
         }
         let longest = outages.iter().filter_map(Outage::recovery_time).max().unwrap_or_default();
         let seen = format!("clients could not write for {:.1} s", longest.as_secs_f64());
@@ -314,7 +314,7 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
     let ledger = world.ledger().await?;
     match ledger.outage() {
         Some(outage) if outage.recovered => world.stage.note(outage.to_string()),
-        Some(outage) => return Err(Failure::violated(format!("writes never came through again: {outage}"))),
+        Some(outage) => return Err(Failure::violated(outage.to_string())),
         // Redis may start within the time between two writes.
         None if ledger.servers() > 1 => world.stage.note("no write fell into the time without Redis: the new pod answered the next one"),
         None => return Err(Failure::violated("no client missed Redis at all while its pod was away")),

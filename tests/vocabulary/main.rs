@@ -138,6 +138,15 @@ fn a_replica_takes_over_unless_the_settings_prevent_it(
     }
 }
 
+/// Without a Service for the Sentinels, a new client follows the pod's address while the old one still waits for its timeout.
+#[test]
+fn an_outage_ends_although_a_connection_to_the_old_pod_fails_later() {
+    let changes = [("replicas: 3", "replicas: 1"), ("6379 2", "6379 1"), ("to-write 1", "to-write 0"), ("port: 26379", "port: 26380")];
+    let manifests = changes.iter().fold(read("fixtures/survival/control-sentinel/redis.yaml"), |text, (from, to)| text.replace(from, to));
+    let steps = "Given Redis runs\nAnd clients keep writing keys\nWhen Redis is deleted\nThen the outage lasts at most 30 seconds";
+    Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n"), ("redis.yaml", manifests), &[]).stands(&["holds"]);
+}
+
 #[test]
 fn a_scenario_chooses_one_of_several_redis() {
     let cache = "apiVersion: apps/v1

@@ -9,8 +9,9 @@ use crate::{
         observation::{WriteOutcome, Writes},
         view::{Member, Problem, ProblemKind, View},
     },
-    traffic::{Endpoint, Fate, Kind, Ledger, Place, TrafficError, Workload, Write, Writing},
+    traffic::{Endpoint, Fate, Kind, Ledger, Limits, Place, TrafficError, Workload, Write, Writing},
 };
+use futures::future::join_all;
 use std::{
     collections::BTreeSet,
     time::{Duration, SystemTime},
@@ -62,11 +63,18 @@ impl Writer {
         self.replaced.extend(std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())));
     }
 
+    /// An outage ends with a write that is sent after its last failure. So a client that writes again goes on until every connection
+    /// that still waits for the old pod, its own or a replaced client's, has failed.
     pub(super) async fn stop(mut self) -> Result<Ledger> {
+        let mut stopped = join_all(std::mem::take(&mut self.replaced)).await;
+        if let Some((_, writing)) = self.current.as_ref().filter(|_| self.is_writing()) {
+            writing.settled(Limits::default().exchange()).await;
+        }
         self.replace(None);
+        stopped.extend(join_all(self.replaced).await);
         let mut all = Ledger::default();
-        for stopped in self.replaced {
-            let mut ledger = stopped.await.map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
+        for stopped in stopped {
+            let mut ledger = stopped.map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
             if ledger.workloads.iter().any(|workload| !workload.complete) {
                 return Err(Error::Undecided("the client pod ended during the event".into()));
             }
