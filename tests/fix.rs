@@ -140,6 +140,21 @@ fn a_value_of_a_chart_is_changed_and_its_template_is_not() {
     assert_eq!(fs::read_to_string(folder.path().join("values.yaml")).expect("readable"), "fsync: always # faster\n");
 }
 
+#[rstest]
+#[case::redis_7("redis:7\n    command: redis-server --save 60 1")]
+#[case::redis_8_without_a_command("redis:8.2")]
+fn a_compose_service_keeps_its_snapshot_when_it_gets_an_append_only_file(#[case] service: &str) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let compose = format!("services:\n  redis:\n    image: {service}\n    volumes: [data:/data]\nvolumes:\n  data:\n");
+    fs::write(folder.path().join("compose.yaml"), &compose).expect("written");
+    let (exit, fixed) = report(folder.path(), "fix . --event container-killed --require container-killed --write --unsafe");
+    let migration = fixed["fixes"][0]["migration"].as_array().expect("steps");
+    assert!(exit == 0 && migration.len() == 1 && migration[0].to_string().contains("was ever on"), "{fixed:#}");
+    fs::write(folder.path().join("compose.old.yaml"), compose).expect("written");
+    let (exit, text, _) = run(folder.path(), "verify compose.yaml --from compose.old.yaml --event upgrade --require upgrade");
+    assert!(exit == 0 && text.contains("keeps all 300 writes"), "{text}");
+}
+
 #[test]
 fn a_safe_fix_is_written_to_a_compose_file() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -91,7 +91,7 @@ pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
         if let Some(service) = new.service_for_writes(twin).filter(|_| twin.replicates && !redis.replicates) {
             return Err(format!("{service} would send writes to replicas, because it selects the pods of {}", twin.server.id.workload));
         }
-        passed.risks.extend(memory_risk(&old, redis, twin));
+        passed.risks.extend(memory_risk(&old, redis, twin).into_iter().chain(stale_file_risk(&old, redis, twin)));
         passed
             .preparations
             .extend(old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload)).and_then(strategy_patch));
@@ -238,6 +238,14 @@ fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
             maxmemory >> 20
         )
     })
+}
+
+/// A Compose service converts its snapshot at the start, unless its volume holds an append-only file from an earlier time.
+fn stale_file_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
+    side.set.get(&old.server.id.workload).filter(|object| object.is_of_compose())?;
+    let appends = |redis: &Redis| redis.server.config.is_on("appendonly", false);
+    let step = "If appendonly was ever on, Redis loads the file of that time. `CONFIG SET appendonly yes` before the rollout replaces it.";
+    (old.data.volume.outlives_the_pod() && !appends(old) && appends(new)).then(|| step.into())
 }
 
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {

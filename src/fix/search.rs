@@ -234,6 +234,7 @@ impl Search<'_> {
                 (self.request.progress)(&format!("trying each change with all events, because {reason}"));
                 progress.fixes.truncate(fixes);
                 progress.dropped.truncate(dropped);
+                retried.clear();
                 (progress.tree, progress.targets, given_up, is_thorough) = (tree, targets, known, true);
             }
         }

@@ -5,6 +5,15 @@ use crate::{
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     verdict::finding::Finding,
 };
+use serde_json::json;
+
+/// An append-only file may begin with a snapshot. Redis 7 moves it into `appendonlydir`.
+const KEEP_SNAPSHOT: &str = r#"# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only file.
+if [ -f dump.rdb ] && [ ! -e appendonlydir ] && [ ! -e appendonly.aof ]; then
+  cp -p dump.rdb temp.rdb && mv temp.rdb appendonly.aof || exit
+fi
+exec docker-entrypoint.sh "$$@"
+"#;
 
 pub(super) const RULE: Rule = Rule {
     id: "persistence-off",
@@ -49,5 +58,22 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests restore.
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("appendonly", "yes").filter(|_| facts.usage.restore.as_ref().is_none_or(|restore| restore.converts))
+    let edits = facts.configure("appendonly", "yes").filter(|_| facts.usage.restore.as_ref().is_none_or(|restore| restore.converts))?;
+    Some(edits.into_iter().chain(keep_snapshot(facts)).collect())
+}
+
+/// A Compose file runs on machines whose owners do not read a migration step, so the service migrates by itself.
+fn keep_snapshot(facts: &Facts<'_>) -> Option<Edit> {
+    let server = &facts.redis.server;
+    let names = [("dbfilename", "dump.rdb"), ("appendfilename", "appendonly.aof"), ("appenddirname", "appendonlydir")];
+    let has_default_files = facts.redis.data.dir == "/data" && names.iter().all(|(name, file)| facts.known(name, file) == Some(file));
+    let has_default_start = server.id.image.is_official() && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
+    let has_snapshot = facts.is_persistent() && facts.persistence()? == (false, true);
+    let (place, value) = (facts.object()?.place.clone(), json!(["sh", "-c", KEEP_SNAPSHOT, "sh"]));
+    (facts.is_compose(server) && has_snapshot && has_default_files && has_default_start).then(|| Edit::Set {
+        place,
+        is_entry: false,
+        keys: vec!["entrypoint".into()],
+        value,
+    })
 }

@@ -101,5 +101,13 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if let Some((_, place)) = document.find(|(line, _)| line.starts_with("sentinel monitor")) {
         return Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("sentinel myid {id}")] }]);
     }
+    let appended =
+        lines.iter().filter(|(line, place)| place.column == 0 && line.starts_with("echo \"sentinel monitor")).map(|(line, place)| {
+            let file = line.rsplit_once("\" >> ").map(|(_, file)| file).filter(|file| !file.contains([' ', ';']))?;
+            Some(Edit::Insert { place: place.clone(), lines: vec![format!("echo \"sentinel myid {id}\" >> {file}")] })
+        });
+    if let Some(edits) = appended.collect::<Option<Vec<_>>>().filter(|edits| !edits.is_empty()) {
+        return Some(edits);
+    }
     facts.add_shell_arguments(server, &format!("--sentinel myid {id}"))
 }

@@ -143,6 +143,19 @@ fn a_promoted_replica_restarts_as_master_only_with_its_data(#[case] append_only:
 }
 
 #[rstest::rstest]
+#[case::appended(">>", "echo \"sentinel myid $(echo $HOSTNAME | sha1sum | cut -c1-40)\" >> /tmp/s.conf\n")]
+#[case::overwritten(">", "/tmp/s.conf --sentinel myid $(")]
+fn a_sentinel_gets_its_id_where_its_script_writes_the_config(#[case] redirect: &str, #[case] expected: &str) {
+    let script = format!("echo \"sentinel monitor m 10.0.0.1 6379 2\" {redirect} /tmp/s.conf\nexec redis-sentinel /tmp/s.conf\n");
+    let yaml = set(&format!("sentinel.conf: ''\nsentinel: {{command: [sh, -c, {script:?}]}}")).to_yaml().expect("YAML");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let mut finding = crate::rules::failed_start(before.objects[0].key().to_string(), "dead peers".into(), None);
+    finding.id = "sentinel-counts-dead-peers".into();
+    let edited = repaired(&yaml, &before, &finding);
+    assert!(edited.contains(expected), "{edited}");
+}
+
+#[rstest::rstest]
 fn only_a_stateful_set_has_numbered_pods(#[values("StatefulSet", "Deployment")] kind: &str) {
     let roles = Roles::of(&set(&format!("kind: {kind}")));
     assert_eq!(roles.redis[0].server.is_behind("redis-0.redis"), kind == "StatefulSet");
