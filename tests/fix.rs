@@ -106,8 +106,8 @@ fn a_service_that_a_reboot_would_leave_down_gets_a_restart_policy(#[case] before
 }
 
 #[rstest]
-#[case::a_new_argument("exec redis-server", "container-killed", "exec redis-server --appendonly yes")]
-#[case::another_value("exec redis-server --appendonly no", "container-killed", "exec redis-server --appendonly yes")]
+#[case::a_new_argument("exec redis-server --save ''", "container-killed", "exec redis-server --save '' --appendonly yes")]
+#[case::another_value("exec redis-server --save '' --appendonly no", "container-killed", "exec redis-server --save '' --appendonly yes")]
 #[case::a_shell_that_keeps_the_signal("redis-server --save 60 1", "container-terminated", "exec redis-server --save 60 1")]
 fn every_start_in_a_script_gets_the_change(#[case] before: &str, #[case] event: &str, #[case] after: &str) {
     let manifests = |start: &str| {
@@ -140,18 +140,22 @@ fn a_value_of_a_chart_is_changed_and_its_template_is_not() {
     assert_eq!(fs::read_to_string(folder.path().join("values.yaml")).expect("readable"), "fsync: always # faster\n");
 }
 
+fn service(image: &str) -> String {
+    format!("services:\n  redis:\n    image: {image}\n    volumes: [data:/data]\nvolumes:\n  data:\n")
+}
+
 #[rstest]
-#[case::redis_7("redis:7\n    command: redis-server --save 60 1")]
-#[case::redis_8_without_a_command("redis:8.2")]
-fn a_compose_service_keeps_its_snapshot_when_it_gets_an_append_only_file(#[case] service: &str) {
+#[case::compose("compose", service("redis:7\n    command: redis-server --save 60 1"))]
+#[case::compose_without_a_command("compose", service("redis:8.2"))]
+#[case::kubernetes("redis", REDIS.replace("'yes'", "'no'"))]
+fn the_snapshot_is_kept_when_the_append_only_file_is_turned_on(#[case] name: &str, #[case] before: String) {
     let folder = tempfile::tempdir().expect("a folder");
-    let compose = format!("services:\n  redis:\n    image: {service}\n    volumes: [data:/data]\nvolumes:\n  data:\n");
-    fs::write(folder.path().join("compose.yaml"), &compose).expect("written");
+    fs::write(folder.path().join(format!("{name}.yaml")), &before).expect("written");
     let (exit, fixed) = report(folder.path(), "fix . --event container-killed --require container-killed --write --unsafe");
     let migration = fixed["fixes"][0]["migration"].as_array().expect("steps");
     assert!(exit == 0 && migration.len() == 1 && migration[0].to_string().contains("was ever on"), "{fixed:#}");
-    fs::write(folder.path().join("compose.old.yaml"), compose).expect("written");
-    let (exit, text, _) = run(folder.path(), "verify compose.yaml --from compose.old.yaml --event upgrade --require upgrade");
+    fs::write(folder.path().join(format!("{name}.old.yaml")), before).expect("written");
+    let (exit, text, _) = run(folder.path(), &format!("verify {name}.yaml --from {name}.old.yaml --event upgrade --require upgrade"));
     assert!(exit == 0 && text.contains("keeps all 300 writes"), "{text}");
 }
 

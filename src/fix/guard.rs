@@ -91,10 +91,10 @@ pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
         if let Some(service) = new.service_for_writes(twin).filter(|_| twin.replicates && !redis.replicates) {
             return Err(format!("{service} would send writes to replicas, because it selects the pods of {}", twin.server.id.workload));
         }
-        passed.risks.extend(memory_risk(&old, redis, twin).into_iter().chain(stale_file_risk(&old, redis, twin)));
-        passed
-            .preparations
-            .extend(old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload)).and_then(strategy_patch));
+        passed.risks.extend(memory_risk(&old, redis, twin));
+        let workloads = old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload));
+        passed.risks.extend(workloads.and_then(stale_file_risk));
+        passed.preparations.extend(workloads.and_then(strategy_patch));
     }
     Ok(passed)
 }
@@ -240,12 +240,12 @@ fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
     })
 }
 
-/// A Compose service converts its snapshot at the start, unless its volume holds an append-only file from an earlier time.
-fn stale_file_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
-    side.set.get(&old.server.id.workload).filter(|object| object.is_of_compose())?;
-    let appends = |redis: &Redis| redis.server.config.is_on("appendonly", false);
-    let step = "If appendonly was ever on, Redis loads the file of that time. `CONFIG SET appendonly yes` before the rollout replaces it.";
-    (old.data.volume.outlives_the_pod() && !appends(old) && appends(new)).then(|| step.into())
+/// A script that creates the first append-only file does not replace an old one, and a run has none.
+fn stale_file_risk((old, new): (&Object, &Object)) -> Option<String> {
+    let converts = |object: &Object| object.json.to_string().contains("appendonly.aof");
+    let step = "Back the data up. If appendonly was ever on, as before a rollback, Redis loads the old append-only file: run \
+        `CONFIG SET appendonly yes` before the rollout, and wait for the rewrite.";
+    (!converts(old) && converts(new)).then(|| step.into())
 }
 
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {

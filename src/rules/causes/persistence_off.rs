@@ -1,19 +1,11 @@
 //! Redis writes nothing to disk.
 
 use crate::{
-    manifest::Edit,
+    manifest::{Edit, Object},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     verdict::finding::Finding,
 };
 use serde_json::json;
-
-/// An append-only file may begin with a snapshot. Redis 7 moves it into `appendonlydir`.
-const KEEP_SNAPSHOT: &str = r#"# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only file.
-if [ -f dump.rdb ] && [ ! -e appendonlydir ] && [ ! -e appendonly.aof ]; then
-  cp -p dump.rdb temp.rdb && mv temp.rdb appendonly.aof || exit
-fi
-exec docker-entrypoint.sh "$$@"
-"#;
 
 pub(super) const RULE: Rule = Rule {
     id: "persistence-off",
@@ -59,21 +51,48 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests restore.
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let edits = facts.configure("appendonly", "yes").filter(|_| facts.usage.restore.as_ref().is_none_or(|restore| restore.converts))?;
-    Some(edits.into_iter().chain(keep_snapshot(facts)).collect())
+    let commented = edits.into_iter().map(|edit| match edit {
+        Edit::Append { place, line } => Edit::Append { place, line: format!("\n# Keep the writes since the last snapshot.\n{line}") },
+        other => other,
+    });
+    Some(commented.chain(convert_snapshot(facts)).collect())
 }
 
-/// A Compose file runs on machines whose owners do not read a migration step, so the service migrates by itself.
-fn keep_snapshot(facts: &Facts<'_>) -> Option<Edit> {
-    let server = &facts.redis.server;
+/// Adds an init container, or an entrypoint in Compose, that copies the snapshot to the first append-only file.
+fn convert_snapshot(facts: &Facts<'_>) -> Option<Edit> {
+    let (server, object) = (&facts.redis.server, facts.object()?);
     let names = [("dbfilename", "dump.rdb"), ("appendfilename", "appendonly.aof"), ("appenddirname", "appendonlydir")];
-    let has_default_files = facts.redis.data.dir == "/data" && names.iter().all(|(name, file)| facts.known(name, file) == Some(file));
-    let has_default_start = server.id.image.is_official() && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
-    let has_snapshot = facts.is_persistent() && facts.persistence()? == (false, true);
-    let (place, value) = (facts.object()?.place.clone(), json!(["sh", "-c", KEEP_SNAPSHOT, "sh"]));
-    (facts.is_compose(server) && has_snapshot && has_default_files && has_default_start).then(|| Edit::Set {
-        place,
-        is_entry: false,
-        keys: vec!["entrypoint".into()],
-        value,
-    })
+    let has_default_names = names.iter().all(|(name, file)| facts.known(name, file) == Some(file));
+    if !(facts.is_persistent() && facts.persistence()? == (false, true) && has_default_names && server.id.image.is_official()) {
+        return None;
+    }
+    // Redis 7 moves the copy into appendonlydir. One that it has left is unused, and may be older than the snapshot.
+    let unused = if server.id.image.major() >= Some(7) { "" } else { " && [ ! -e appendonly.aof ]" };
+    let script = format!(
+        "# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only file.\n\
+        if [ -f dump.rdb ] && [ ! -e appendonlydir ]{unused}; then\n  cp -p dump.rdb temp.rdb && mv temp.rdb appendonly.aof || exit\nfi\n"
+    );
+    if !facts.is_compose(server) {
+        return add_init_container(facts, object, &script);
+    }
+    let has_default_start = facts.redis.data.dir == "/data" && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
+    let value = json!(["sh", "-c", script + "exec docker-entrypoint.sh \"$$@\"\n", "sh"]);
+    has_default_start.then(|| Edit::Set { place: object.place.clone(), is_entry: false, keys: vec!["entrypoint".into()], value })
+}
+
+fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Option<Edit> {
+    let (server, data) = (&facts.redis.server, &facts.redis.data);
+    // A chart would get rendered values in its template, and a base the volume of one overlay.
+    let is_plain = data.place.file == object.place.file && !object.place.file.iter().any(|part| part == "templates");
+    let mount = object
+        .at(&data.mount)
+        .filter(|mount| is_plain && data.dir == data.mount_path && data.below.is_empty() && mount["subPathExpr"].is_null())?;
+    let redis = object.at(&server.id.pointer)?;
+    let mut init = json!({"name": "convert-snapshot", "image": redis["image"], "workingDir": data.dir, "command": ["sh", "-c", script]});
+    // Quotas and Pod Security apply to init containers too.
+    for field in ["resources", "securityContext"].into_iter().filter(|field| !redis[field].is_null()) {
+        init[field] = redis[field].clone();
+    }
+    init["volumeMounts"] = json!([mount]);
+    facts.push(&format!("{}/initContainers", facts.workload(server)?.pod_spec()), init)
 }

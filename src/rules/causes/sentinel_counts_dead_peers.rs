@@ -106,7 +106,9 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
             let file = line.rsplit_once("\" >> ").map(|(_, file)| file).filter(|file| !file.contains([' ', ';']))?;
             Some(Edit::Insert { place: place.clone(), lines: vec![format!("echo \"sentinel myid {id}\" >> {file}")] })
         });
-    if let Some(edits) = appended.collect::<Option<Vec<_>>>().filter(|edits| !edits.is_empty()) {
+    // The new line would take over the condition of the line above.
+    let is_continued = lines.iter().any(|(line, _)| line.ends_with(['|', '&', '\\']));
+    if let Some(edits) = appended.collect::<Option<Vec<_>>>().filter(|edits| !edits.is_empty() && !is_continued) {
         return Some(edits);
     }
     facts.add_shell_arguments(server, &format!("--sentinel myid {id}"))

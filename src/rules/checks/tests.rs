@@ -143,10 +143,11 @@ fn a_promoted_replica_restarts_as_master_only_with_its_data(#[case] append_only:
 }
 
 #[rstest::rstest]
-#[case::appended(">>", "echo \"sentinel myid $(echo $HOSTNAME | sha1sum | cut -c1-40)\" >> /tmp/s.conf\n")]
-#[case::overwritten(">", "/tmp/s.conf --sentinel myid $(")]
-fn a_sentinel_gets_its_id_where_its_script_writes_the_config(#[case] redirect: &str, #[case] expected: &str) {
-    let script = format!("echo \"sentinel monitor m 10.0.0.1 6379 2\" {redirect} /tmp/s.conf\nexec redis-sentinel /tmp/s.conf\n");
+#[case::appended("", ">>", "echo \"sentinel myid $(echo $HOSTNAME | sha1sum | cut -c1-40)\" >> /tmp/s.conf\n")]
+#[case::under_a_condition("true &&\n", ">>", "/tmp/s.conf --sentinel myid $(")]
+#[case::overwritten("", ">", "/tmp/s.conf --sentinel myid $(")]
+fn a_sentinel_gets_its_id_where_its_script_writes_the_config(#[case] above: &str, #[case] redirect: &str, #[case] expected: &str) {
+    let script = format!("{above}echo \"sentinel monitor m 10.0.0.1 6379 2\" {redirect} /tmp/s.conf\nexec redis-sentinel /tmp/s.conf\n");
     let yaml = set(&format!("sentinel.conf: ''\nsentinel: {{command: [sh, -c, {script:?}]}}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let mut finding = crate::rules::failed_start(before.objects[0].key().to_string(), "dead peers".into(), None);

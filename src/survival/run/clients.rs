@@ -63,8 +63,7 @@ impl Writer {
         self.replaced.extend(std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())));
     }
 
-    /// An outage ends with a write that is sent after its last failure. So a client that writes again goes on until every connection
-    /// that still waits for the old pod, its own or a replaced client's, has failed.
+    /// Keeps writing until all connections to the old pod have failed: an outage ends with a write after its last failure.
     pub(super) async fn stop(mut self) -> Result<Ledger> {
         let mut stopped = join_all(std::mem::take(&mut self.replaced)).await;
         if let Some((_, writing)) = self.current.as_ref().filter(|_| self.is_writing()) {
