@@ -74,7 +74,7 @@ fn in_container(set: &Index<'_>, redis: &Redis, container: &Container<'_>, volum
         let writes = |name: &&str| written(&script).any(|path| path == format!("{directory}/{name}"));
         let lower = script.to_lowercase();
         let converts = written(&script).any(|path| path.contains("appendonly"))
-            || ["-server", "set appendonly"].iter().any(|words| lower.contains(words));
+            || ["redis-server ", "valkey-server ", "keydb-server ", "set appendonly"].iter().any(|words| lower.contains(words));
         Some(Restore { by: by.to_owned(), place, file: names.into_iter().find(writes)?.to_owned(), converts })
     })
 }

@@ -55,44 +55,49 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         Edit::Append { place, line } => Edit::Append { place, line: format!("\n# Keep the writes since the last snapshot.\n{line}") },
         other => other,
     });
-    Some(commented.chain(convert_snapshot(facts)).collect())
+    Some(commented.chain(convert_snapshot(facts).unwrap_or_default()).collect())
 }
 
 /// Adds an init container, or an entrypoint in Compose, that copies the snapshot to the first append-only file.
-fn convert_snapshot(facts: &Facts<'_>) -> Option<Edit> {
+fn convert_snapshot(facts: &Facts<'_>) -> Option<Vec<Edit>> {
     let (server, object) = (&facts.redis.server, facts.object()?);
     let names = [("dbfilename", "dump.rdb"), ("appendfilename", "appendonly.aof"), ("appenddirname", "appendonlydir")];
     let has_default_names = names.iter().all(|(name, file)| facts.known(name, file) == Some(file));
-    if !(facts.is_persistent() && facts.persistence()? == (false, true) && has_default_names && server.id.image.is_official()) {
+    let loads_snapshots = server.id.image.is_official() && server.id.image.major().is_none_or(|major| major >= 4);
+    if !(facts.is_persistent() && facts.persistence()? == (false, true) && has_default_names && loads_snapshots) {
         return None;
     }
     // Redis 7 moves the copy into appendonlydir. One that it has left is unused, and may be older than the snapshot.
     let unused = if server.id.image.major() >= Some(7) { "" } else { " && [ ! -e appendonly.aof ]" };
     let script = format!(
         "# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only file.\n\
-        if [ -f dump.rdb ] && [ ! -e appendonlydir ]{unused}; then\n  cp -p dump.rdb temp.rdb && mv temp.rdb appendonly.aof || exit\nfi\n"
+        if [ -f dump.rdb ] && [ ! -e appendonlydir ]{unused}; then\n  \
+        cp -p dump.rdb temp.rdb && mv temp.rdb appendonly.aof || {{ rm -f temp.rdb; exit 1; }}\nfi\n"
     );
     if !facts.is_compose(server) {
         return add_init_container(facts, object, &script);
     }
     let has_default_start = facts.redis.data.dir == "/data" && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
     let value = json!(["sh", "-c", script + "exec docker-entrypoint.sh \"$$@\"\n", "sh"]);
-    has_default_start.then(|| Edit::Set { place: object.place.clone(), is_entry: false, keys: vec!["entrypoint".into()], value })
+    has_default_start.then(|| vec![Edit::Set { place: object.place.clone(), is_entry: false, keys: vec!["entrypoint".into()], value }])
 }
 
-fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Option<Edit> {
+fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Option<Vec<Edit>> {
     let (server, data) = (&facts.redis.server, &facts.redis.data);
-    // A chart would get rendered values in its template, and a base the volume of one overlay.
-    let is_plain = data.place.file == object.place.file && !object.place.file.iter().any(|part| part == "templates");
+    // A chart would get rendered values in its template, and a base those of one overlay.
+    let mut places = object.places.iter().filter(|(pointer, _)| pointer.starts_with(&server.id.pointer));
+    let is_plain = places.all(|(_, place)| place.file == object.place.file) && !object.place.file.iter().any(|part| part == "templates");
     let mount = object
         .at(&data.mount)
         .filter(|mount| is_plain && data.dir == data.mount_path && data.below.is_empty() && mount["subPathExpr"].is_null())?;
     let redis = object.at(&server.id.pointer)?;
     let mut init = json!({"name": "convert-snapshot", "image": redis["image"], "workingDir": data.dir, "command": ["sh", "-c", script]});
     // Quotas and Pod Security apply to init containers too.
-    for field in ["resources", "securityContext"].into_iter().filter(|field| !redis[field].is_null()) {
+    for field in ["imagePullPolicy", "resources", "securityContext"].into_iter().filter(|field| !redis[field].is_null()) {
         init[field] = redis[field].clone();
     }
     init["volumeMounts"] = json!([mount]);
-    facts.push(&format!("{}/initContainers", facts.workload(server)?.pod_spec()), init)
+    let added = facts.push(&format!("{}/initContainers", facts.workload(server)?.pod_spec()), init)?;
+    // In a rolling update the copy would come before the old pod's last save.
+    Some([added].into_iter().chain(facts.recreate()).collect())
 }

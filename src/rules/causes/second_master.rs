@@ -60,11 +60,21 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
             theirs.port
         ),
         "  case $current in ''|*' '*) continue ;; esac".into(),
-        format!("  role=\"--replicaof $current {port}\""),
-        format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}' ;; esac"),
-        "  break".into(),
-        "done".into(),
     ];
+    let follow = format!("role=\"--replicaof $current {port}\"");
+    if let Some(first) = separate_master(facts) {
+        // Sentinels answer with an address, which is lost when the master's pod is replaced.
+        let checks = [
+            format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'; break ;; esac"),
+            "  # Keep the configured name, unless another Redis is master and answers.".to_owned(),
+            format!("  getent hosts {first} | grep -qwF $current && break"),
+            format!("  timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1 && {follow}"),
+        ];
+        lines.extend(checks);
+    } else {
+        lines.extend([format!("  {follow}"), format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}' ;; esac")]);
+    }
+    lines.extend(["  break".into(), "done".into()]);
     if !facts.redis.replicates {
         lines.insert(1, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac", facts.pod_name(server, 0)?));
     }
@@ -76,4 +86,11 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         [facts.append(server, line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
     };
     Some(starts.iter().flat_map(edits).collect())
+}
+
+/// The name by which these replicas follow a master of another workload.
+fn separate_master<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+    let server = &facts.redis.server;
+    let host = server.config.setting("replicaof")?.values.first()?.split(' ').next()?;
+    (!server.is_behind(host) && facts.roles.redis.iter().any(|redis| redis.server.is_behind(host))).then_some(host)
 }

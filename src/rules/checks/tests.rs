@@ -157,6 +157,31 @@ fn a_sentinel_gets_its_id_where_its_script_writes_the_config(#[case] above: &str
 }
 
 #[rstest::rstest]
+#[case::the_first_master("10.0.0.11", "")]
+#[case::a_pod_that_is_gone("10.0.0.9", "")]
+#[case::a_promoted_replica("10.0.0.1", "--replicaof 10.0.0.1 6379")]
+fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answers(#[case] named: &str, #[case] role: &str) {
+    let example = "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m first-0.first 6379 2\n\
+        spec: {serviceName: redis}\ncontainer: {args: [--replicaof, first-0.first, '6379']}";
+    let first = "{apiVersion: v1, kind: Service, metadata: {name: first}, spec: {clusterIP: None, selector: {app: first}, ports: [{port: 6379}]}}\n---\n\
+        {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: first}, spec: {serviceName: first, replicas: 1, \
+        template: {metadata: {labels: {app: first}}, spec: {containers: [{name: redis, image: 'redis:7'}]}}}}";
+    let first = ManifestSet::parse(first, "first.yaml").expect("a set");
+    let yaml = [set(example), first].map(|set| set.to_yaml().expect("YAML")).join("---\n");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let finding = findings(&before).into_iter().find(|finding| finding.id == "second-master").expect("a warning");
+    let edited = repaired(&yaml, &before, &finding);
+    let after = ManifestSet::parse(&edited, "example.yaml").expect("a set");
+    let script = after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
+    let pod = format!(
+        "hostname() {{ echo 10.0.0.2; }}; getent() {{ echo 10.0.0.11 $2; }}\n\
+        timeout() {{ case $* in *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
+    );
+    let output = std::process::Command::new("sh").args(["-c", &(pod + &script.replace("exec docker-entrypoint.sh", "echo"))]).output();
+    assert_eq!(String::from_utf8_lossy(&output.expect("a shell").stdout), format!("{role}\n"), "{script}");
+}
+
+#[rstest::rstest]
 fn only_a_stateful_set_has_numbered_pods(#[values("StatefulSet", "Deployment")] kind: &str) {
     let roles = Roles::of(&set(&format!("kind: {kind}")));
     assert_eq!(roles.redis[0].server.is_behind("redis-0.redis"), kind == "StatefulSet");
