@@ -62,11 +62,13 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         "  case $current in ''|*' '*) continue ;; esac".into(),
     ];
     let follow = format!("role=\"--replicaof $current {port}\"");
-    if own_role.is_empty() && separate_master(facts).is_some() {
-        lines.push("  # If they name this pod, it keeps its configured role: as master without its data it would wipe the others.".into());
-        lines.push("  # Sentinels replace a master that has become a replica.".into());
-    }
     if let Some(first) = separate_master(facts) {
+        if own_role.is_empty() {
+            lines.push(
+                "  # If they name this pod, it keeps its configured role: as master without its data it would wipe the others.".into(),
+            );
+            lines.push("  # Sentinels replace a master that has become a replica.".into());
+        }
         // Sentinels answer with an address, which is lost when the master's pod is replaced.
         let checks = [
             format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'; break ;; esac"),
