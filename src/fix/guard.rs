@@ -242,10 +242,11 @@ fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
 
 /// A script that creates the first append-only file does not replace an old one, and a run has none.
 fn stale_file_risk((old, new): (&Object, &Object)) -> Option<String> {
-    let converts = |object: &Object| object.json.to_string().contains("appendonly.aof");
+    // A backup sidecar may name the file already.
+    let mentions = |object: &Object| object.json.to_string().matches("appendonly.aof").count();
     let step = "Back the data up. If appendonly was ever on, as before a rollback, Redis loads the old append-only file: run \
         `CONFIG SET appendonly yes` before the rollout, and wait for the rewrite.";
-    (!converts(old) && converts(new)).then(|| step.into())
+    (mentions(new) > mentions(old)).then(|| step.into())
 }
 
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {

@@ -109,6 +109,18 @@ fn a_lower_maxmemory_is_a_risk_and_recreate_needs_a_patch() {
     assert!(passed.risks[0].contains("below 32 MiB") && passed.preparations[0].contains("kubectl patch deployment redis"), "{passed:?}");
 }
 
+#[rstest::rstest]
+fn converting_the_snapshot_is_a_risk_whatever_a_sidecar_copies(#[values("dump.rdb", "appendonly.aof")] file: &str) {
+    let yaml = SET.replacen("image: busybox,", &format!("image: busybox, command: [cp, /data/{file}, /backups],"), 1);
+    let before = ManifestSet::parse(&yaml, "a.yaml").expect("a set");
+    let mut after = before.clone();
+    let init = json!([{"name": "convert-snapshot", "image": "redis:8", "command": ["cp", "dump.rdb", "appendonly.aof"]}]);
+    pointer::set(&mut after.objects[0].json, "/spec/template/spec/initContainers", init);
+    let risks = |after| judge(&before, after, SUBJECT).expect("it passes").risks.concat();
+    assert_eq!(risks(&before), "");
+    assert!(risks(&after).contains("Redis loads the old append-only file"));
+}
+
 #[test]
 fn no_pod_behind_a_service_for_writes_becomes_a_replica() {
     let script = "case $HOSTNAME in *-0) ;; *) role='--replicaof redis-0.redis 6380' ;; esac\nexec docker-entrypoint.sh \"$@\" $role";
