@@ -104,7 +104,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P5",
         what: "strategy RollingUpdate on the one claim, and the first serves on for two seconds in place of the second's wait",
         change: Change::Objects(|all| {
-            // As long as the second waits for the first the rollout never ends, which takes minutes to detect. Two seconds together cannot be missed.
+            // As long as the second waits for the first the rollout never ends, which takes minutes to detect.
             set_in_redis(all, "/command", json!(["sh", "-c", r#""$@" & trap 'sleep 2; kill $!' TERM; wait; wait"#, "sh"]))
                 && set(redis_workload(all), "/spec/strategy/type", json!("RollingUpdate"))
         }),

@@ -37,3 +37,42 @@ pub(super) fn final_save(log: &Log) -> Option<&str> {
         .skip_while(|line| !line.contains("Saving the final RDB"))
         .find(|line| line.contains("DB saved on disk"))
 }
+
+/// Two logs of which the second Redis became ready while the first accepted connections.
+pub(crate) fn overlap<'l>(logs: impl Iterator<Item = &'l Log>) -> Option<[&'l Log; 2]> {
+    let serving = |log: &'l Log| {
+        // A Redis that was killed ran at least until its last line.
+        let last = log.lines.iter().map(String::as_str).rfind(|line| split(line).is_some());
+        Some((log, find(log, &["Ready to accept connections"])?, find(log, &["User requested shutdown"]).or(last)?))
+    };
+    let spans: Vec<_> = logs.filter_map(serving).collect();
+    spans.iter().find_map(|(old, from, until)| {
+        let (new, ..) = spans.iter().find(|(new, ready, _)| new.pod != old.pod && in_order(from, ready) && in_order(ready, until))?;
+        Some([*old, *new])
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Log, overlap};
+    use rstest::rstest;
+
+    fn log(pod: &str, ready: u8, later: &[(u8, &str)]) -> Log {
+        let line = |(ms, text): (u8, &str)| format!("1:M 25 Dec 2026 12:42:48.{ms:03} * {text}");
+        let lines = [(ready, "Ready to accept connections tcp")].into_iter().chain(later.iter().copied()).map(line).collect();
+        Log { pod: pod.into(), lines, ..Log::default() }
+    }
+
+    #[rstest]
+    #[case::stops_a_millisecond_late(&[(6, "User requested shutdown...")], true)]
+    #[case::stops_in_time(&[(4, "User requested shutdown...")], false)]
+    #[case::only_saves(&[(4, "User requested shutdown..."), (6, "DB saved on disk")], false)]
+    #[case::is_killed_late(&[(6, "Background saving started")], true)]
+    #[case::is_killed(&[], false)]
+    fn two_logs_overlap_if_the_old_redis_serves_when_the_new_one_is_ready(#[case] later: &[(u8, &str)], #[case] overlaps: bool) {
+        let (old, new) = (log("old", 1, later), log("new", 5, &[(9, "Background saving started")]));
+        for logs in [[&old, &new], [&new, &old]] {
+            assert_eq!(overlap(logs.into_iter()), overlaps.then_some([&old, &new]));
+        }
+    }
+}

@@ -7,7 +7,7 @@ mod consequences;
 mod context;
 mod explanation;
 mod facts;
-mod logs;
+pub(crate) mod logs;
 mod manual;
 #[cfg(test)]
 mod recorded;

@@ -200,3 +200,32 @@ fn an_application_is_tried_with_its_own_address() {
     report.stands(&["violated"]);
     report.finds("client-host-not-found", &compose("redis-master").1, "REDIS_URL");
 }
+
+#[rstest]
+#[case("RollingUpdate", "violated")]
+#[case("Recreate", "holds")]
+fn an_overlap_is_found_although_the_old_redis_answers_no_poll(#[case] strategy: &str, #[case] standing: &str) {
+    let manifests = format!(
+        "{{apiVersion: v1, kind: Service, metadata: {{name: redis}}, spec: {{selector: {{app: redis}}, ports: [{{port: 6379}}]}}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: redis}}
+spec:
+  strategy: {{type: {strategy}}}
+  selector: {{matchLabels: {{app: redis}}}}
+  template:
+    metadata: {{labels: {{app: redis}}}}
+    spec:
+      initContainers:
+      - {{name: stall, image: 'redis:7', command: [sh, -c, 'timeout 5 redis-cli -h redis client pause 60000 || true']}}
+      containers:
+      - {{name: redis, image: 'redis:7', readinessProbe: {{tcpSocket: {{port: 6379}}, periodSeconds: 1}}}}
+"
+    );
+    let steps = "Given Redis runs\nWhen Redis is rolled out\nThen never did two Redis serve at once";
+    let feature = format!("Feature: rollout\n@ONE-1\nRule: one Redis\nScenario: a rollout\n{steps}\n");
+    let report = Report::of(&feature, ("redis.yaml", manifests), &[]);
+    report.stands(&[standing]);
+    assert_eq!(report.0.to_string().contains("served at once: their logs show"), standing == "violated", "{:#}", report.0);
+}

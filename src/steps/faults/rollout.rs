@@ -1,6 +1,7 @@
 //! Steps about a rollout of Redis.
 
 use crate::{
+    rules::logs,
     steps::{Failure, Step, World},
     survival::Event,
 };
@@ -20,14 +21,19 @@ pub(in crate::steps) async fn redis_is_rolled_out(world: &mut World) -> Step {
     world.redis_becomes_ready(None).await
 }
 
-/// Fails if the old and the new Redis both answered at any moment of the rollout.
+/// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or `loglevel warning`, a short overlap can be missed.
 #[then("never did two Redis serve at once")]
 async fn never_did_two_redis_serve(world: &mut World) -> Step {
     let run = world.run().await?;
-    let observation = run.observation.borrow();
-    if observation.faults.is_empty() {
+    if !run.has_faults() {
         return Err(Failure::broken("no earlier step rolled Redis out"));
     }
-    let Some(view) = observation.views.iter().find(|view| view.redis().count() > 1) else { return Ok(()) };
-    Err(Failure::violated_at(world.stage.redis_object()?.place_of("/spec/strategy"), format!("two Redis served at once: {view}")))
+    run.collect_evidence().await?;
+    let observation = run.observation.borrow();
+    let polled = observation.views.iter().find(|view| view.redis().count() > 1).map(ToString::to_string);
+    // Polls miss an overlap that is short, or during which one Redis answers late.
+    let logged = logs::overlap(observation.logs.iter().filter(|log| log.container == run.plan.redis.server.id.name))
+        .map(|[old, new]| format!("their logs show that {} accepted connections before {} stopped", new.pod, old.pod));
+    let Some(evidence) = polled.or(logged) else { return Ok(()) };
+    Err(Failure::violated_at(world.stage.redis_object()?.place_of("/spec/strategy"), format!("two Redis served at once: {evidence}")))
 }
