@@ -1,0 +1,222 @@
+//! The lane in Docker: the same verdicts as on this machine, and nothing left behind, whatever ends a run.
+//!
+//! Needs Docker and a static busybox. The image is made from the program under test and the programs of this machine.
+
+mod compose;
+#[path = "../../support/mcp.rs"]
+mod mcp;
+
+use crate::{alone, documents, report};
+use redis_conformance::wait::{Look, TimedOut, Until};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    process::{Command, Output, Stdio},
+    sync::{MutexGuard, Once},
+    time::Duration,
+};
+
+const IMAGE: &str = concat!("redis-conformance-node:", env!("CARGO_PKG_VERSION"));
+const LABEL: &str = "redis-conformance.io/node";
+
+/// Takes the machine, since each test counts what is in Docker, and builds the image once.
+fn ready() -> MutexGuard<'static, ()> {
+    static BUILT: Once = Once::new();
+    let alone = alone();
+    BUILT.call_once_force(|_| {
+        // The image of an earlier build has another program. The first run builds it again.
+        if !docker(&["image", "ls", "--quiet", IMAGE]).is_empty() {
+            docker(&["image", "rm", "--force", IMAGE]);
+        }
+        let evidence = tempfile::tempdir().expect("a folder");
+        succeeds(
+            program(&["verify", "k8s/mcp/base", "--target", "docker", "--event", "container-killed", "--evidence"]).arg(evidence.path()),
+        );
+    });
+    alone
+}
+
+/// Makes the image from the programs of this machine, and loads it into Docker.
+fn load(image: &str) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut images = Command::new("ci/images");
+    images.arg(folder.path()).arg(image).env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
+    let archive = succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR")));
+    docker(&["load", "--input", archive.trim()]);
+}
+
+fn succeeds(command: &mut Command) -> String {
+    let output = command.output().expect("the program starts");
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn docker(arguments: &[&str]) -> String {
+    succeeds(Command::new("docker").args(arguments))
+}
+
+/// Our containers, and the volumes and networks that no container uses.
+fn left() -> [String; 3] {
+    let unused = "dangling=true";
+    [
+        docker(&["ps", "--all", "--quiet", "--filter", &format!("label={LABEL}")]),
+        docker(&["volume", "ls", "--quiet", "--filter", unused]),
+        docker(&["network", "ls", "--quiet", "--filter", unused]),
+    ]
+}
+
+fn program(arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command
+}
+
+/// Waits for a condition that holds soon.
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let looks = Until::within(Duration::from_secs(60)).every(Duration::from_millis(100));
+    let look = || async { if holds() { Look::Ready(()) } else { Look::NotYet("not yet".into()) } };
+    let met = looks.met(what, || async { Ok::<_, TimedOut>(look().await) });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    runtime.block_on(met).expect("it holds in time");
+}
+
+/// Waits until a Redis runs in our container, and gives the container's id.
+fn container_with_redis() -> String {
+    let container = || docker(&["ps", "--quiet", "--filter", &format!("label={LABEL}")]).trim().to_owned();
+    until("a Redis in the container", || {
+        let id = container();
+        !id.is_empty() && docker(&["top", &id]).contains("redis-server")
+    });
+    container()
+}
+
+fn told(output: &Output) -> String {
+    format!("{:?}\n{}{}", output.status, String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+#[test]
+fn in_docker_every_document_holds() {
+    let _alone = ready();
+    let before = left();
+    documents::hold_on("docker");
+    assert_eq!(left(), before, "something of ours stays in Docker");
+}
+
+#[test]
+fn in_docker_the_verdicts_are_those_of_this_machine() {
+    let _alone = ready();
+    let before = left();
+    for words in [&["k8s/mcp"][..], &["aikernel", "--tags", "@HA-4 and @killed"]] {
+        let [here, there] = ["local", "docker"].map(|target| {
+            let folder = tempfile::tempdir().expect("a folder");
+            let (file, evidence) = (folder.path().join("report.json"), folder.path().join("evidence"));
+            let mut run = program(&["verify"]);
+            run.args(words).args(["--target", target, "--report", &format!("json={}", file.display()), "--evidence"]).arg(&evidence);
+            let output = run.output().expect("the program starts");
+            let owner = |path: &Path| fs::metadata(path).expect("it came back").uid();
+            assert_eq!(owner(&file), owner(folder.path()), "the report belongs to the user");
+            let runs: Vec<_> = fs::read_dir(&evidence).expect("evidence came back").map(|entry| entry.expect("an entry").path()).collect();
+            assert!(!runs.is_empty(), "no evidence came back: {}", told(&output));
+            let report = serde_json::from_str(&fs::read_to_string(&file).expect("a report")).expect("JSON");
+            let outcomes = report::outcomes(&report).into_iter();
+            let outcomes: Vec<_> =
+                outcomes.map(|(id, all)| (id, all.into_iter().map(|(outcome, _)| outcome).collect::<Vec<_>>())).collect();
+            (output.status.code(), outcomes)
+        });
+        assert!(!here.1.is_empty(), "{words:?} ran nothing");
+        assert_eq!(here, there, "{words:?}: on this machine (left) and in Docker (right)");
+    }
+    assert_eq!(left(), before, "something of ours stays in Docker");
+}
+
+#[test]
+fn in_docker_a_killed_or_interrupted_run_leaves_nothing() {
+    let _alone = ready();
+    let before = left();
+    for (signal, code) in [("KILL", None), ("INT", Some(130))] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut run = program(&["verify", "aikernel", "--target", "docker", "--evidence"]);
+        let mut run = run.arg(folder.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the program starts");
+        container_with_redis();
+        succeeds(Command::new("kill").args(["-s", signal, &run.id().to_string()]));
+        assert_eq!(run.wait().expect("it ends").code(), code);
+        until("the container to be gone", || left() == before);
+    }
+}
+
+#[test]
+fn in_docker_manifests_come_by_standard_input() {
+    let _alone = ready();
+    let folder = tempfile::tempdir().expect("a folder");
+    let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec:\n  containers:\n  - {name: redis, image: 'redis:7-alpine'}\n";
+    let file = folder.path().join("pod.yaml");
+    fs::write(&file, pod).expect("written");
+    let mut run = program(&["verify", "-", "--event", "container-killed", "--target", "docker", "--evidence"]);
+    let output = run.arg(folder.path()).stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
+    assert_eq!(output.status.code(), Some(0), "{}", told(&output));
+    assert!(told(&output).contains("container killed"), "{}", told(&output));
+}
+
+#[test]
+fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
+    // No registry answers at this address.
+    let (base, built) = ("redis:7-conformance-test", "127.0.0.1:1/shop/redis:dev");
+    let _alone = ready();
+    let folder = tempfile::tempdir().expect("a folder");
+    let (file, recipe) = (folder.path().join("pod.yaml"), folder.path().join("Dockerfile"));
+    let pod = serde_json::json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "redis" }, "spec": {
+        "containers": [{ "name": "redis", "image": built, "volumeMounts": [{ "name": "data", "mountPath": "/data" }] }],
+        "volumes": [{ "name": "data", "emptyDir": {} }],
+    }});
+    fs::write(&file, pod.to_string()).expect("written");
+    load(base);
+    let runs = [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")].map(|(appendonly, manifests, expected)| {
+        let command = ["redis-server", "--protected-mode", "no", "--appendonly", appendonly, "--appendfsync", "always"];
+        fs::write(&recipe, format!("FROM {base}\nLABEL redis-conformance.io/stands-for=\"\"\nCMD {command:?}\n")).expect("written");
+        succeeds(Command::new("docker").args(["build", "--tag", built, "-"]).stdin(fs::File::open(&recipe).expect("a file")));
+        let mut run = program(&["verify", manifests, "--event", "container-killed", "--target", "docker"]);
+        run.current_dir(folder.path()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
+        let output = run.stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
+        docker(&["image", "rm", built]);
+        (output, expected)
+    });
+    docker(&["image", "rm", base]);
+    for (output, expected) in runs {
+        assert!(output.status.success() && told(&output).contains(expected), "not {expected}: {}", told(&output));
+    }
+}
+
+#[test]
+fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
+    let _alone = ready();
+    let before = left();
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut run = program(&["verify", "aikernel", "--target", "docker", "--evidence"]);
+    let run = run.arg(folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
+    docker(&["kill", &container_with_redis()]);
+    let output = run.wait_with_output().expect("it ends");
+    assert_eq!(output.status.code(), Some(3), "{}", told(&output));
+    assert!(told(&output).contains("the container ended before the run did"), "{}", told(&output));
+    until("the container to be gone", || left() == before);
+}
+
+#[test]
+fn in_docker_clean_removes_a_container_that_no_run_holds() {
+    let _alone = ready();
+    let id = docker(&["create", "--label", LABEL, IMAGE]);
+    until("clean to remove it", || succeeds(&mut program(&["clean"])).contains(&id[..12]));
+    assert_eq!(left()[0], "");
+}
+
+#[test]
+fn a_docker_that_is_not_there_is_named_with_the_remedy() {
+    for (host, remedy) in [("unix:///nowhere/docker.sock", "unset it"), ("tcp://127.0.0.1:1", "unset it"), ("nonsense", "unset it")] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut run = program(&["verify", "k8s/mcp", "--target", "docker", "--evidence"]);
+        let output = run.arg(folder.path()).env("DOCKER_HOST", host).output().expect("the program starts");
+        assert_eq!(output.status.code(), Some(3), "{}", told(&output));
+        let words = String::from_utf8_lossy(&output.stderr);
+        assert!(words.contains(&format!("Docker does not answer at {host}")) && words.contains(remedy), "{words}");
+    }
+}

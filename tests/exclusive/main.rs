@@ -1,0 +1,19 @@
+//! The tests that fill the machine, measure it, or count what is left on it. Each holds [`alone`] while it runs.
+
+#[cfg(feature = "docker")]
+mod docker;
+mod documents;
+mod features;
+mod independent;
+mod limits;
+#[path = "../support/report.rs"]
+mod report;
+mod trees;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Waits until no other test runs. Cargo runs one test program at a time, so one lock in this program is enough.
+fn alone() -> MutexGuard<'static, ()> {
+    static MACHINE: Mutex<()> = Mutex::new(());
+    MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
+}

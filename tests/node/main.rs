@@ -1,0 +1,98 @@
+//! The local target, tested from within its node.
+//!
+//! Has its own `main`, since the node must be entered before any thread exists.
+
+mod control;
+mod runtime;
+
+use anyhow::Result;
+use libtest_mimic::{Arguments, Failed, Trial};
+use redis_conformance::target::{image, local::node};
+use std::{ffi::OsString, future::Future, pin::Pin, process::ExitCode, sync::LazyLock, time::Duration};
+use tokio::{runtime::Runtime, sync::Semaphore, task::LocalSet};
+
+struct Test {
+    path: &'static str,
+    is_slow: bool,
+    body: fn() -> Pin<Box<dyn Future<Output = Result<()>>>>,
+}
+
+/// Lists the tests of a file.
+macro_rules! tests {
+    ($($(#[ignore = $reason:literal])? $name:ident),* $(,)?) => {
+        pub(crate) const TESTS: &[$crate::Test] = &[$($crate::Test {
+            path: concat!(module_path!(), "::", stringify!($name)),
+            is_slow: !concat!($($reason)?).is_empty(),
+            body: || Box::pin($name()),
+        }),*];
+    };
+}
+use tests;
+
+/// How many clusters run at once.
+const AT_ONCE: u8 = 8;
+
+fn main() -> ExitCode {
+    image::multicall().or_else(|| node::dispatch(inside)).unwrap_or_else(enter)
+}
+
+fn enter() -> ExitCode {
+    node::enter(std::env::args_os().skip(1).collect()).unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::from(3)
+    })
+}
+
+/// `--exit`, `--wait` and `--stubborn` are for the runs that a test starts.
+fn inside(arguments: Vec<OsString>) -> ExitCode {
+    let words: Vec<String> = arguments.into_iter().filter_map(|argument| argument.into_string().ok()).collect();
+    match words.first().map(String::as_str) {
+        Some("--exit") => return ExitCode::from(words[1].parse::<u8>().unwrap_or(1)),
+        Some("--wait") => return wait_for_a_signal(false),
+        Some("--stubborn") => return wait_for_a_signal(true),
+        _ => {}
+    }
+    tracing_subscriber::fmt().with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).with_writer(std::io::stderr).init();
+    let mut options = Arguments::from_iter(["node".to_owned()].into_iter().chain(words));
+    options.test_threads.get_or_insert(AT_ONCE.into());
+    libtest_mimic::run(&options, trials()).exit_code()
+}
+
+/// The runtime's tests count processes and descriptors, so each takes all slots.
+fn trials() -> Vec<Trial> {
+    let mut trials = Vec::new();
+    for (files, slots, seconds) in [(runtime::TESTS, AT_ONCE, 60), (control::TESTS, 1, 120)] {
+        for test in files.iter().copied().flatten() {
+            let trial = Trial::test(test.path.trim_start_matches("node::"), move || run(test, slots, Duration::from_secs(seconds)));
+            trials.push(trial.with_ignored_flag(test.is_slow));
+        }
+    }
+    trials
+}
+
+fn run(test: &Test, slots: u8, timeout: Duration) -> Result<(), Failed> {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime can be made"));
+    static SLOTS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
+    RUNTIME.block_on(async {
+        let _slots = SLOTS.acquire_many(slots.into()).await?;
+        let result = tokio::time::timeout(timeout, LocalSet::new().run_until((test.body)())).await;
+        result.map_err(|_| format!("not done within {timeout:?}"))?.map_err(|error| format!("{error:#}").into())
+    })
+}
+
+/// What a harness does that is interrupted: it ends in order, or does not. By SIGTERM, since a shell may have started us in the
+/// background, where SIGINT is ignored.
+fn wait_for_a_signal(stubborn: bool) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
+    runtime.block_on(async {
+        let mut asked = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).expect("signals can be had");
+        println!("waiting in {}", node::run_directory().display());
+        loop {
+            asked.recv().await;
+            println!("interrupted");
+            if !stubborn {
+                return ExitCode::from(130);
+            }
+        }
+    })
+}

@@ -1,4 +1,0 @@
-systems:
-  example:
-    features: example.feature
-    manifests: ../../k8s/mcp

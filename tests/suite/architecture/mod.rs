@@ -1,0 +1,211 @@
+//! Keeps `ARCHITECTURE.md` true: the map, the owners of dependencies, and the rules that no lint knows.
+
+mod imports;
+
+use crate::support;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+
+const BEGIN: &str = "<!-- map: made from the code; UPDATE=1 cargo test --test suite architecture -->";
+const END: &str = "<!-- end of map -->";
+/// `ARCHITECTURE.md`, while a test may write it.
+static PAGE: Mutex<()> = Mutex::new(());
+/// Lines that one file may have.
+const LONGEST: usize = 600;
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    let path = root().join(path);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Rust files below a folder, relative to the root, sorted.
+fn sources(folder: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let mut folders = vec![root().join(folder)];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(&folder).expect("a folder of sources") {
+            let path = entry.expect("an entry").path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                found.push(path.strip_prefix(root()).expect("below the root").to_path_buf());
+            }
+        }
+    }
+    found.sort();
+    found
+}
+
+/// A module: a file directly in `src/`, or a folder with its `mod.rs`, the targets' modules among them.
+fn modules() -> BTreeMap<String, String> {
+    let mut modules = BTreeMap::new();
+    for path in sources("src") {
+        let name = path.to_string_lossy().replace('\\', "/");
+        let depth = name.matches('/').count();
+        let is_module = depth == 1 || (name.ends_with("/mod.rs") && (depth == 2 || name.starts_with("src/target/")));
+        if is_module && name != "src/lib.rs" && name != "src/main.rs" {
+            let first = read(&path).lines().next().unwrap_or_default().to_owned();
+            let sentence = first.strip_prefix("//! ").unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
+            modules.insert(name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned());
+        }
+    }
+    modules
+}
+
+#[test]
+fn the_map_is_made_from_the_modules_own_first_sentences() {
+    let _alone = PAGE.lock().unwrap_or_else(PoisonError::into_inner);
+    let page = read("ARCHITECTURE.md");
+    let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the map's beginning");
+    let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the map's end");
+    let mut map = String::from("\n| module | responsibility |\n|---|---|\n");
+    for (module, sentence) in modules() {
+        map.push_str(&format!("| `{module}` | {sentence} |\n"));
+    }
+    support::same_as_file("ARCHITECTURE.md", &format!("{before}{BEGIN}{map}{END}{after}"));
+}
+
+#[test]
+fn every_module_says_what_it_is_for_in_a_sentence() {
+    for (module, sentence) in modules() {
+        assert!(sentence.ends_with(['.', ':']), "{module}: {sentence:?} is no sentence");
+        assert!(sentence.split_whitespace().count() >= 3, "{module}: {sentence:?} says too little");
+    }
+}
+
+/// What stands between backticks.
+fn code_spans(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+#[test]
+fn every_path_that_the_pages_name_exists() {
+    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md"] {
+        // Blocks of code are commands and output, not claims about the tree.
+        let text = read(page);
+        let prose: String = text.split("```").step_by(2).collect();
+        for span in code_spans(&prose) {
+            let looks_like_a_path = (span.contains('/') || span.ends_with(".rs") || span.ends_with(".md"))
+                && !span.contains([' ', '<', '*', '{', '$', '@', '…', '='])
+                && !span.starts_with(['/', '-', '.', '~']);
+            if looks_like_a_path {
+                let here = ["", "src/"].iter().any(|folder| root().join(folder).join(span).exists());
+                assert!(here, "{page} names `{span}`, which does not exist");
+            }
+        }
+    }
+}
+
+/// Dependencies that the package names, and the modules that own each.
+fn owners() -> BTreeMap<String, Vec<String>> {
+    let page = read("ARCHITECTURE.md");
+    let (_, section) = page.split_once("## Dependencies").expect("ARCHITECTURE.md has a section on dependencies");
+    let section = section.split("\n## ").next().unwrap_or_default();
+    let rows = section.lines().filter(|line| line.starts_with("| `"));
+    rows.flat_map(|row| {
+        let mut cells = row.trim_matches('|').split('|');
+        let (names, owners) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
+        let owners: Vec<String> = code_spans(owners).map(ToOwned::to_owned).collect();
+        code_spans(names).map(|name| (name.to_owned(), owners.clone())).collect::<Vec<_>>()
+    })
+    .collect()
+}
+
+/// Those for every system, and those for some.
+fn dependencies() -> BTreeSet<String> {
+    let manifest = read("Cargo.toml");
+    let sections = manifest.split("\n[").filter_map(|section| section.split_once("]\n"));
+    let ours = sections.filter(|(name, _)| *name == "dependencies" || (name.starts_with("target.") && name.ends_with(".dependencies")));
+    ours.flat_map(|(_, lines)| lines.lines()).filter_map(|line| line.split_once('=')).map(|(name, _)| name.trim().to_owned()).collect()
+}
+
+#[test]
+fn every_dependency_has_its_row() {
+    let named: BTreeSet<String> = owners().into_keys().collect();
+    assert_eq!(named, dependencies(), "ARCHITECTURE.md, section Dependencies (left), and Cargo.toml (right) name different dependencies");
+}
+
+/// Whether a line of code names something of this crate: `nix::…`, not `super::nix::…` or `my_nix::…`.
+fn names(line: &str, dependency: &str) -> bool {
+    let path = format!("{dependency}::");
+    line.match_indices(&path)
+        .any(|(at, _)| !line[..at].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_' || letter == ':'))
+}
+
+/// Whether a module of ours goes by the dependency's name in this file: `mod base64;`, `use super::{base64, …}`.
+fn is_our_own(text: &str, dependency: &str) -> bool {
+    text.split(';').map(|statement| statement.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<String>()).any(
+        |statement| {
+            let statement = statement.trim().trim_start_matches("pub ").trim_start_matches("pub(super) ").trim_start_matches("pub(crate) ");
+            let ours = ["mod ", "use crate::", "use super::", "use self::"].iter().any(|start| statement.starts_with(start));
+            ours && statement.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|word| word == dependency)
+        },
+    )
+}
+
+#[test]
+fn only_its_owners_import_a_dependency() {
+    let owners = owners();
+    let mut strays = Vec::new();
+    for path in sources("src") {
+        let name = path.to_string_lossy().into_owned();
+        let text = read(&path);
+        for (dependency, owners) in owners.iter().filter(|(_, owners)| !owners.is_empty()) {
+            let krate = dependency.replace('-', "_");
+            let allowed = owners.iter().any(|owner| name == *owner || name.starts_with(&format!("{}/", owner.trim_end_matches('/'))));
+            if allowed || is_our_own(&text, &krate) {
+                continue;
+            }
+            let code = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
+            strays.extend(code.filter(|(_, line)| names(line, &krate)).map(|(number, _)| {
+                let number = number + 1;
+                format!("{name}:{number}: {dependency} may be imported by {} only", owners.join(", "))
+            }));
+        }
+    }
+    assert!(strays.is_empty(), "call its owner, or add an owner to ARCHITECTURE.md:\n{}", strays.join("\n"));
+}
+
+#[test]
+fn only_wait_sleeps() {
+    for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
+        if path == Path::new("src/wait.rs") || path == Path::new("tests/suite/architecture/mod.rs") {
+            continue;
+        }
+        for (number, line) in read(&path).lines().enumerate() {
+            let sleeps = ["thread::sleep", "time::sleep", "sleep_until"].iter().any(|call| line.contains(call));
+            assert!(!sleeps, "{}:{}: wait for a condition: wait::Until", path.display(), number + 1);
+        }
+    }
+}
+
+#[test]
+fn no_file_is_too_long_to_read() {
+    for path in sources("src").into_iter().chain(sources("fixtures")) {
+        let lines = read(&path).lines().count();
+        assert!(lines <= LONGEST, "{} has {lines} lines; what are its two responsibilities?", path.display());
+    }
+}
+
+#[test]
+fn what_is_left_to_do_stands_in_an_issue() {
+    for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
+        if path == Path::new("tests/suite/architecture/mod.rs") {
+            continue;
+        }
+        for (number, line) in read(&path).lines().enumerate() {
+            for word in ["TODO", "FIXME", "XXX", "HACK"] {
+                let with_issue = line.contains(&format!("{word}(#"));
+                assert!(!line.contains(word) || with_issue, "{}:{}: {word} needs an issue: {word}(#12)", path.display(), number + 1);
+            }
+        }
+    }
+}

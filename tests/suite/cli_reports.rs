@@ -1,0 +1,182 @@
+//! Every report format over every recorded run, compared with what is checked in.
+
+use crate::support::same_as_file;
+use redis_conformance::report::{FORMATS, Format, Run, Style};
+use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path, process::Command};
+
+fn runs() -> Vec<(String, Run)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/runs");
+    let mut runs: Vec<(String, Run)> = fs::read_dir(folder)
+        .expect("the folder is there")
+        .map(|entry| {
+            let path = entry.expect("an entry").path();
+            let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
+            let run = serde_json::from_slice(&fs::read(&path).expect("read")).unwrap_or_else(|error| panic!("{name}: {error}"));
+            (name, run)
+        })
+        .collect();
+    runs.sort_by(|(left, _), (right, _)| left.cmp(right));
+    runs
+}
+
+#[test]
+fn every_format_writes_every_run_as_checked_in() {
+    let runs = runs();
+    assert!(runs.len() >= 8, "the recorded runs are there");
+    for (name, run) in &runs {
+        for format in FORMATS {
+            same_as_file(&format!("tests/snapshots/{name}.{}", format.name), &(format.render)(run, &Style::PLAIN));
+        }
+    }
+}
+
+#[test]
+fn the_command_that_repeats_a_run_can_be_pasted_into_a_shell() {
+    let (_, mut run) = runs().into_iter().find(|(name, _)| name == "violated").expect("recorded");
+    run.chosen_by = vec!["--manifests".into(), "my shop/k8s".into()];
+    for format in ["text", "html"] {
+        let report = (Format::named(format).expect("a format").render)(&run, &Style::PLAIN);
+        assert!(report.contains("--manifests 'my shop/k8s'"), "{report}");
+    }
+}
+
+/// Every page of the format for people who have a browser.
+fn pages() -> Vec<(String, String)> {
+    let html = Format::named("html").expect("a format");
+    runs().into_iter().map(|(name, run)| (name, (html.render)(&run, &Style::PLAIN))).collect()
+}
+
+/// The tags of a page without its style, as they stand between `<` and `>`.
+fn tags(page: &str) -> Vec<&str> {
+    let (before, style) = page.split_once("<style>").expect("a style");
+    let (_, after) = style.split_once("</style>").expect("its end");
+    [before, after].into_iter().flat_map(|part| part.split('<').skip(1)).map(|tag| tag.split_once('>').expect("a whole tag").0).collect()
+}
+
+#[test]
+fn every_page_is_well_formed() {
+    for (name, page) in pages() {
+        let mut open: Vec<&str> = Vec::new();
+        for tag in tags(&page) {
+            let element = tag.split(' ').next().expect("a name");
+            match element.strip_prefix('/') {
+                Some(closed) => assert_eq!(open.pop(), Some(closed), "{name}: </{closed}>"),
+                None if matches!(element, "!DOCTYPE" | "meta") => {}
+                None => open.push(element),
+            }
+            assert!(tag.matches('"').count().is_multiple_of(2), "{name}: <{tag}>");
+        }
+        assert!(open.is_empty(), "{name}: {open:?} are not closed");
+    }
+}
+
+#[test]
+fn no_page_refers_to_anything_outside() {
+    for (name, page) in pages() {
+        let tags = tags(&page);
+        let values = |attribute: &str| -> Vec<&str> {
+            let start = format!(" {attribute}=\"");
+            tags.iter().filter_map(|tag| Some(tag.split_once(&start)?.1.split('"').next().expect("a value"))).collect()
+        };
+        let ids = values("id");
+        assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len(), "{name}: ids are there once: {ids:?}");
+        for link in values("href") {
+            assert!(link.strip_prefix('#').is_some_and(|id| ids.contains(&id)), "{name}: {link} leads nowhere on the page");
+        }
+        assert_eq!(values("src").len() + values("srcset").len(), 0, "{name}");
+        for element in ["script", "link", "img", "image", "iframe", "object", "embed", "base", "form"] {
+            assert!(!tags.iter().any(|tag| tag.split(' ').next() == Some(element)), "{name}: <{element}>");
+        }
+        assert!(!page.contains("@import"), "{name}");
+        for address in page.split("url(").skip(1) {
+            assert!(address.starts_with('#'), "{name}: url({}", &address[..20]);
+        }
+    }
+}
+
+/// Looks at each frame with everything unfolded, and tells how many texts of pictures it has seen, then what nobody could read.
+const LOOK: &str = r#"<pre></pre><script>
+onload = () => {
+  let seen = 0, flaws = [];
+  for (const frame of document.querySelectorAll("iframe")) {
+    const page = frame.contentDocument, told = (flaw) => flaws.push(`${frame.title}: ${flaw}`);
+    page.querySelectorAll("details").forEach((details) => details.open = true);
+    const { scrollWidth, clientWidth } = page.scrollingElement;
+    if (scrollWidth > clientWidth) told(`${scrollWidth} points on a window of ${clientWidth}`);
+    for (const picture of page.querySelectorAll("svg:not(svg svg)")) {
+      const room = picture.getBoundingClientRect();
+      const texts = [...picture.querySelectorAll("text")].map((text) => ({ text: text.textContent, box: text.getBoundingClientRect() }));
+      texts.forEach(({ text, box }, at) => {
+        seen += 1;
+        if (box.left < room.left - 1 || box.right > room.right + 1) told(`"${text}" leaves its picture`);
+        for (const other of texts.slice(at + 1)) {
+          const width = Math.min(box.right, other.box.right) - Math.max(box.left, other.box.left);
+          const height = Math.min(box.bottom, other.box.bottom) - Math.max(box.top, other.box.top);
+          if (width > 1 && height > box.height / 3) told(`"${text}" lies over "${other.text}"`);
+        }
+      });
+    }
+  }
+  document.querySelector("pre").textContent = [`${seen} texts`, ...flaws].join("\n");
+};
+</script>"#;
+
+#[test]
+#[ignore = "needs Chromium, which ci/bootstrap --browser gets"]
+fn a_browser_shows_every_page_whole_on_a_phone_and_on_a_wide_screen() {
+    let frame = |name: &str, page: &str, width: u16| {
+        let page = page.replace('&', "&amp;").replace('"', "&quot;");
+        format!(r#"<iframe title="{name}, {width} wide" style="width: {width}px; height: 9000px" srcdoc="{page}"></iframe>"#)
+    };
+    let frames: String = pages().iter().flat_map(|(name, page)| [360, 1280].map(|width| frame(name, page, width))).collect();
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("all.html");
+    fs::write(&file, format!("<!DOCTYPE html><meta charset=\"utf-8\">{frames}{LOOK}")).expect("written");
+    // Root gets no sandbox; the pages are ours.
+    let arguments = ["--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=10000", "--dump-dom"];
+    let browser = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(|name| {
+        let output = Command::new(name).args(arguments).arg(format!("--user-data-dir={}", folder.path().display())).arg(&file).output();
+        if output.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) { None } else { Some(output.expect("it runs")) }
+    });
+    let output = browser.expect("Chromium is in PATH: ci/bootstrap --browser");
+    let page = String::from_utf8_lossy(&output.stdout);
+    let told = page.rsplit_once("<pre>").and_then(|(_, told)| told.split_once("</pre>")).expect("it has looked").0;
+    let (seen, flaws) = told.split_once('\n').unwrap_or((told, ""));
+    assert!(seen.split(' ').next().is_some_and(|seen| seen.parse::<u32>().expect("a number") > 50), "pictures have texts: {seen}");
+    assert_eq!(flaws, "");
+}
+
+#[test]
+fn a_narrow_terminal_gets_lines_that_fit() {
+    let style = Style { color: false, live: true, width: Some(72) };
+    for (name, run) in runs() {
+        let text = (FORMATS[0].render)(&run, &style);
+        let lines = text.lines().filter(|line| line.starts_with("  ✓") || line.starts_with("  ✗") || line.starts_with("  –"));
+        for line in lines {
+            assert!(line.chars().count() <= 72, "{name}: {line}");
+        }
+    }
+}
+
+#[test]
+fn colour_changes_nothing_but_colour() {
+    let colored = Style { color: true, live: false, width: None };
+    for (name, run) in runs() {
+        let mut text = (FORMATS[0].render)(&run, &colored);
+        for code in ["\x1b[32m", "\x1b[1;31m", "\x1b[33m", "\x1b[2m", "\x1b[1m", "\x1b[0m"] {
+            text = text.replace(code, "");
+        }
+        assert_eq!(text, (FORMATS[0].render)(&run, &Style::PLAIN), "{name}");
+    }
+}
+
+#[test]
+fn no_snapshot_is_left_over() {
+    let expected: BTreeSet<String> =
+        runs().iter().flat_map(|(name, _)| FORMATS.iter().map(move |format| format!("{name}.{}", format.name))).collect();
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/snapshots");
+    for entry in fs::read_dir(folder).expect("the folder is there") {
+        let name = entry.expect("an entry").file_name().to_string_lossy().into_owned();
+        assert!(expected.contains(&name) || name.ends_with(".help"), "{name} belongs to no run and no format");
+    }
+}

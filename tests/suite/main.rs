@@ -1,0 +1,35 @@
+//! The tests that can run beside others. Those that need the machine for themselves are in `tests/exclusive/`.
+
+mod action;
+mod any_tree;
+mod application;
+mod architecture;
+mod bad_input;
+mod charts;
+mod cli;
+mod cli_exit_codes;
+mod cli_reports;
+mod compose;
+mod features_bind;
+mod fix;
+mod gate;
+mod images;
+mod installed;
+mod keep;
+mod logins;
+mod manifest_load;
+mod manifest_mutations;
+mod manifest_roles;
+mod manual;
+mod mutants;
+mod passwords;
+mod repository;
+mod runbook;
+mod servers;
+#[path = "../support/mod.rs"]
+mod support;
+mod survival;
+mod traffic;
+mod unproven;
+mod vocabulary;
+mod waits;

@@ -1,0 +1,4 @@
+systems:
+  example:
+    features: example.feature
+    manifests: ../../../k8s/mcp
