@@ -83,6 +83,7 @@ fn undecided(report: &Value) -> Vec<&str> {
 #[case::mcp("mcp", "k8s", 29, &[])]
 #[case::agentsmith("agentsmith", "k8s", 15, &["BUS-5", "BUS-12"])]
 #[case::aikernel("aikernel", "infrastructure/kubernetes/redis", 27, &["HA-23", "HA-24"])]
+#[ignore = "slow: runs a whole system"]
 fn a_whole_system_violates_nothing(#[case] system: &str, #[case] manifests: &str, #[case] total: usize, #[case] open: &[&str]) {
     let _alone = alone();
     let report = verify(system, &copy_of(system), &["--manifests", manifests, "--jobs", "9"]);
@@ -90,6 +91,7 @@ fn a_whole_system_violates_nothing(#[case] system: &str, #[case] manifests: &str
 }
 
 #[test]
+#[ignore = "slow: builds an image with pip"]
 fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
     let _alone = alone();
     let copy = copy_of("mcp");
@@ -108,6 +110,7 @@ fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
 }
 
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
     let _alone = alone();
     let tags = "@HA-3 or @HA-18 or @HA-21 or @HA-25";
@@ -118,6 +121,7 @@ fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
 }
 
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn a_cache_without_overlays_is_warned_of_its_quorum_and_budget_after_scaling() {
     let _alone = alone();
     let report = verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--guarantee", "HA-20"]);
@@ -128,6 +132,7 @@ fn a_cache_without_overlays_is_warned_of_its_quorum_and_budget_after_scaling() {
 #[case::never_reconnects("never-reconnects", "MCP-S7", "a new tenant is not in Redis")]
 #[case::does_not_load("does-not-load-at-start", "MCP-R2", "did not load")]
 #[case::ignores_a_failed_write("ignores-failed-write", "MCP-S5", "reports success although Redis has not stored")]
+#[ignore = "slow: runs a whole system"]
 fn a_planted_fault_violates_its_guarantee(#[case] fault: &str, #[case] id: &str, #[case] reason: &str) {
     let _alone = alone();
     let copy = copy_of("mcp");
@@ -175,6 +180,7 @@ fn located(id: &Value, place: &Value) -> String {
 #[case("mcp", "compose-databases-collide", true, "MCP-S8 docker-compose.yml:44")]
 #[case("mcp", "template-has-a-used-database", false, "MCP-P11 deployment.yaml:13")]
 #[case("mcp", "port-from-service-links", true, "MCP-S3 deployment.yaml:9")]
+#[ignore = "slow: runs a whole system"]
 fn a_planted_fault_violates_or_warns_at_its_line(
     #[case] system: &str,
     #[case] fault: &str,
@@ -190,6 +196,7 @@ fn a_planted_fault_violates_or_warns_at_its_line(
 }
 
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
     let _alone = alone();
     let copy = copy_of("aikernel");

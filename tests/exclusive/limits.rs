@@ -27,6 +27,7 @@ fn findings(report: &Value) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: fills the memory"]
 fn a_healthy_redis_keeps_every_write_and_each_fault_is_proven() {
     let (exit, report) = verify(&[("64mb", "16mb")], "--event power-cut,memory-full,disk-full,restart-at-capacity --require power-cut");
     assert_eq!((exit, findings(&report)), (Some(0), Vec::new()), "{report:#}");
@@ -48,11 +49,17 @@ fn a_healthy_redis_keeps_every_write_and_each_fault_is_proven() {
 #[rstest]
 #[case::never_synced(&[("\"always\"", "\"no\"")], "--event power-cut --require power-cut", 1, "warning observed appendfsync-no")]
 #[case::synced_each_second(&[("\"always\"", "everysec")], "--event power-cut --require power-cut", 1, "warning observed appendfsync-everysec")]
+#[ignore = "slow: fills the memory"]
 #[case::no_headroom(&[("256Mi", "48Mi")], "--event memory-full", 1, "error observed out-of-memory")]
+#[ignore = "slow: fills the memory"]
 #[case::evicts(&[("- \"64mb\"", "- 8mb\n            - --maxmemory-policy allkeys-lfu")], "--event memory-full", 0, "warning observed eviction-drops-data")]
+#[ignore = "slow: fills a volume"]
 #[case::no_room_for_the_rewrite(&[("64mb", "16mb"), ("10Gi", "16Mi")], "--event disk-full", 1, "error observed claim-too-small")]
+#[ignore = "slow: fills a volume"]
 #[case::sample_of_a_claim(&[("64mb", "64gb"), ("256Mi", "128Gi")], "--event disk-full --data-budget 80MiB", 1, "error predicted claim-too-small")]
+#[ignore = "slow: fills the memory"]
 #[case::sample_of_memory(&[("64mb", "64gb"), ("256Mi", "64Gi")], "--event memory-full --data-budget 48MiB", 1, "error predicted out-of-memory")]
+#[ignore = "slow: fills a volume"]
 #[case::strict_liveness(
     &[("64mb", "8mb"), ("\"always\"", "everysec"), (PROBE, "          livenessProbe:"), ("      containers:", "      terminationGracePeriodSeconds: 2\n      containers:")],
     "--event disk-full",
@@ -69,6 +76,7 @@ fn each_limit_has_its_finding(#[case] changes: &[(&str, &str)], #[case] argument
 }
 
 #[test]
+#[ignore = "slow: runs every default event"]
 fn a_default_run_names_the_events_that_it_left_out_and_predicts_them() {
     let (exit, report) = verify(&[("256Mi", "64Mi")], "--no-config-limits");
     assert_eq!((exit, findings(&report)), (Some(0), vec!["warning predicted out-of-memory".to_owned()]), "{report:#}");

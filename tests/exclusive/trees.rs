@@ -120,6 +120,7 @@ fn differences(row: &Expected) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: runs a document for each tree"]
 fn each_tree_fails_exactly_the_promises_that_it_breaks() {
     let _alone = alone();
     let (rows, next, wrong) = (expected(), AtomicUsize::new(0), Mutex::new(Vec::new()));

@@ -122,7 +122,6 @@ onload = () => {
 </script>"#;
 
 #[test]
-#[ignore = "needs Chromium, which ci/bootstrap --browser gets"]
 fn a_browser_shows_every_page_whole_on_a_phone_and_on_a_wide_screen() {
     let frame = |name: &str, page: &str, width: u16| {
         let page = page.replace('&', "&amp;").replace('"', "&quot;");
@@ -138,7 +137,7 @@ fn a_browser_shows_every_page_whole_on_a_phone_and_on_a_wide_screen() {
         let output = Command::new(name).args(arguments).arg(format!("--user-data-dir={}", folder.path().display())).arg(&file).output();
         if output.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) { None } else { Some(output.expect("it runs")) }
     });
-    let output = browser.expect("Chromium is in PATH: ci/bootstrap --browser");
+    let output = browser.expect("Chromium is not in PATH: run ci/bootstrap --all");
     let page = String::from_utf8_lossy(&output.stdout);
     let told = page.rsplit_once("<pre>").and_then(|(_, told)| told.split_once("</pre>")).expect("it has looked").0;
     let (seen, flaws) = told.split_once('\n').unwrap_or((told, ""));

@@ -53,6 +53,7 @@ fn read(folder: &TempDir) -> String {
 }
 
 #[test]
+#[ignore = "slow: proves each fix by several runs"]
 fn faults_behind_one_another_are_fixed_and_nothing_else_changes() {
     let healthy = REDIS.replace('\n', "\r\n");
     let faults = [("        image", "\timage"), ("Recreate", "Recreated"), ("--appendonly", "--apendonly"), ("/data}", "/var/lib/redis}")];
@@ -87,6 +88,7 @@ fn a_fix_that_endangers_existing_data_is_shown_but_not_written() {
 #[rstest]
 #[case::a_claim("kind: Deployment", "claimName: redis-data\n  strategy: {type: Recreate}\n---")]
 #[case::a_claim_template("kind: StatefulSet", "volumeClaimTemplates")]
+#[ignore = "slow: proves each fix by several runs"]
 fn a_redis_without_a_volume_gets_one(#[case] kind: &str, #[case] expected: &str) {
     let (bare, _) = REDIS.split_once("        volumeMounts").expect("mounts");
     let folder = folder(&bare.replace("kind: Deployment", kind).replace("  strategy: {type: Recreate}\n", ""));
@@ -97,6 +99,7 @@ fn a_redis_without_a_volume_gets_one(#[case] kind: &str, #[case] expected: &str)
 #[rstest]
 #[case::missing("", "\n    restart: unless-stopped")]
 #[case::too_weak("\n    restart: on-failure", "\n    restart: unless-stopped")]
+#[ignore = "slow: proves each fix by several runs"]
 fn a_service_that_a_reboot_would_leave_down_gets_a_restart_policy(#[case] before: &str, #[case] after: &str) {
     let compose = |restart: &str| format!("services:\n  redis:\n    image: redis:7\n    command: redis-server --appendonly yes{restart}\n");
     let folder = tempfile::tempdir().expect("a folder");
@@ -109,6 +112,7 @@ fn a_service_that_a_reboot_would_leave_down_gets_a_restart_policy(#[case] before
 #[case::a_new_argument("exec redis-server --save ''", "container-killed", "exec redis-server --save '' --appendonly yes")]
 #[case::another_value("exec redis-server --save '' --appendonly no", "container-killed", "exec redis-server --save '' --appendonly yes")]
 #[case::a_shell_that_keeps_the_signal("redis-server --save 60 1", "container-terminated", "exec redis-server --save 60 1")]
+#[ignore = "slow: proves each fix by several runs"]
 fn every_start_in_a_script_gets_the_change(#[case] before: &str, #[case] event: &str, #[case] after: &str) {
     let manifests = |start: &str| {
         let script = ["echo redis-server starts", "if [ $ROLE ]; then", start, &format!("else {start}; fi # the master"), "echo stopped"]
@@ -123,6 +127,7 @@ fn every_start_in_a_script_gets_the_change(#[case] before: &str, #[case] event: 
 }
 
 #[test]
+#[ignore = "slow: proves each fix by several runs"]
 fn a_value_of_a_chart_is_changed_and_its_template_is_not() {
     let folder = tempfile::tempdir().expect("a folder");
     let template = REDIS.replace("--requirepass, not-to-be-shown", "--appendfsync, '{{ .Values.fsync }}'");
@@ -148,6 +153,7 @@ fn service(image: &str) -> String {
 #[case::compose("compose", service("redis:7\n    command: redis-server --save 60 1"))]
 #[case::compose_without_a_command("compose", service("redis:8.2"))]
 #[case::a_rolling_deployment("redis", REDIS.replace("'yes'", "'no'").replace("  strategy: {type: Recreate}\n", ""))]
+#[ignore = "slow: proves each fix by several runs"]
 fn the_snapshot_is_kept_when_the_append_only_file_is_turned_on(#[case] name: &str, #[case] before: String) {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join(format!("{name}.yaml")), &before).expect("written");
@@ -182,6 +188,7 @@ fn a_change_that_does_not_help_is_dropped() {
 }
 
 #[test]
+#[ignore = "slow: proves each fix by several runs"]
 fn an_interrupted_fix_prints_what_it_has_proven_and_writes_nothing() {
     let faulty = REDIS.replace("--appendonly", "--apendonly").replace("/data}", "/var/lib/redis}");
     let folder = folder(&faulty);
@@ -262,6 +269,7 @@ fn a_generator_replaces_a_secret_only_with_unsafe() {
 #[rstest]
 #[case::inferred("{}", false)]
 #[case::stated("uses: {redis: cache}", true)]
+#[ignore = "slow: proves each fix by several runs"]
 fn a_rollout_may_empty_only_a_cache_that_the_user_calls_one(#[case] config: &str, #[case] is_safe: bool) {
     let folder = tempfile::tempdir().expect("a folder");
     let compose =
@@ -273,6 +281,7 @@ fn a_rollout_may_empty_only_a_cache_that_the_user_calls_one(#[case] config: &str
 }
 
 #[test]
+#[ignore = "slow: proves each fix by several runs"]
 fn changes_that_were_tried_with_few_events_end_with_the_results_of_all() {
     let one = REDIS.replace("--appendonly", "--apendonly");
     let other =

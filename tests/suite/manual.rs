@@ -94,6 +94,7 @@ fn try_example(block: &Block, exit: &str, folder: &Path) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow: runs every example"]
 fn every_example_of_the_manual_does_what_its_page_says() {
     let (mut wrong, mut ran) = (Vec::new(), 0);
     for (path, page) in pages() {

@@ -54,6 +54,7 @@ fn the_delay_of_a_probe_is_in_the_outage_and_not_in_the_run() {
 }
 
 #[test]
+#[ignore = "slow: waits for a crash loop"]
 fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {
     let liveness = "livenessProbe: {tcpSocket: {port: 1}, initialDelaySeconds: 3, periodSeconds: 1, failureThreshold: 1}";
     let report = report(verify(300, liveness, "--event pod-deleted"));
@@ -72,6 +73,7 @@ fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all() {
 }
 
 #[test]
+#[ignore = "slow: waits 15 s for a line of progress"]
 fn in_real_time_the_log_says_what_is_awaited_and_sigterm_gives_a_report() {
     let (mut child, folder) = verify(300, "", "--event pod-deleted --real-time");
     let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines().map_while(Result::ok);

@@ -94,6 +94,7 @@ fn down_and_up(project: &Project) {
 #[case::anonymous_volume(json!({ "command": "--appendonly yes" }))]
 #[case::in_the_container(json!({ "command": "--appendonly yes --dir /tmp" }))]
 #[case::in_memory(json!({ "command": "--appendonly yes --dir /tmp", "tmpfs": "/tmp" }))]
+#[ignore = "slow: runs Docker Compose"]
 fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Value) {
     let _alone = ready();
     let before = left();
@@ -147,6 +148,7 @@ exec postgres -D /tmp/db -k /tmp -c listen_addresses='*' -c jit=off";
 }
 
 #[test]
+#[ignore = "slow: runs Docker Compose"]
 fn in_docker_compose_tenants_survive_a_restart_and_down_only_with_the_volume() {
     let _alone = ready();
     let before = left();

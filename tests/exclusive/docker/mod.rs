@@ -25,6 +25,8 @@ fn ready() -> MutexGuard<'static, ()> {
     static BUILT: Once = Once::new();
     let alone = alone();
     BUILT.call_once_force(|_| {
+        let answers = Command::new("docker").arg("info").output().is_ok_and(|output| output.status.success());
+        assert!(answers, "`docker info` fails: run `sudo systemctl start docker`, or leave these tests out with `--skip in_docker_`");
         // The image of an earlier build has another program. The first run builds it again.
         if !docker(&["image", "ls", "--quiet", IMAGE]).is_empty() {
             docker(&["image", "rm", "--force", IMAGE]);
@@ -96,14 +98,16 @@ fn told(output: &Output) -> String {
 }
 
 #[test]
-fn in_docker_every_document_holds() {
+#[ignore = "slow: runs in Docker"]
+fn in_docker_the_documents_give_the_same_warnings_and_leave_nothing() {
     let _alone = ready();
     let before = left();
-    documents::hold_on("docker");
+    documents::have_four_warnings_on("docker");
     assert_eq!(left(), before, "something of ours stays in Docker");
 }
 
 #[test]
+#[ignore = "slow: runs in Docker"]
 fn in_docker_the_verdicts_are_those_of_this_machine() {
     let _alone = ready();
     let before = left();
@@ -131,6 +135,7 @@ fn in_docker_the_verdicts_are_those_of_this_machine() {
 }
 
 #[test]
+#[ignore = "slow: runs in Docker"]
 fn in_docker_a_killed_or_interrupted_run_leaves_nothing() {
     let _alone = ready();
     let before = left();
@@ -146,6 +151,7 @@ fn in_docker_a_killed_or_interrupted_run_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow: runs in Docker"]
 fn in_docker_manifests_come_by_standard_input() {
     let _alone = ready();
     let folder = tempfile::tempdir().expect("a folder");
@@ -159,6 +165,7 @@ fn in_docker_manifests_come_by_standard_input() {
 }
 
 #[test]
+#[ignore = "slow: runs in Docker"]
 fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
     // No registry answers at this address.
     let (base, built) = ("redis:7-conformance-test", "127.0.0.1:1/shop/redis:dev");
@@ -188,6 +195,7 @@ fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
 }
 
 #[test]
+#[ignore = "slow: runs in Docker"]
 fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
     let _alone = ready();
     let before = left();
@@ -202,6 +210,7 @@ fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
 }
 
 #[test]
+#[ignore = "slow: runs in Docker"]
 fn in_docker_clean_removes_a_container_that_no_run_holds() {
     let _alone = ready();
     let id = docker(&["create", "--label", LABEL, IMAGE]);

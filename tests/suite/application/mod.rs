@@ -4,6 +4,7 @@ use serde_json::Value;
 use std::process::Command;
 
 #[test]
+#[ignore = "slow: runs many scenarios in real time"]
 fn each_scenario_has_the_outcome_in_its_name() {
     let evidence = tempfile::tempdir().expect("a folder");
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));

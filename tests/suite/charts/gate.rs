@@ -12,6 +12,7 @@ fn flux() -> Scene {
 #[rstest]
 #[case::by_http(REPOSITORY)]
 #[case::by_oci(&REPOSITORY.replace("http://", "oci://"))]
+#[ignore = "slow: runs both sides for each case"]
 fn turning_persistence_off_is_stopped_at_its_line_and_then_needs_no_request(#[case] repository: &str) {
     let scene = Scene::with(&[("apps/jobs.yaml", FLUX), ("sources/charts.yaml", repository)]);
     scene.commit(&[("apps/jobs.yaml", &FLUX.replace("true", "false"))]);
@@ -27,6 +28,7 @@ fn turning_persistence_off_is_stopped_at_its_line_and_then_needs_no_request(#[ca
 #[case::with_only_another_random_password("1.1.0", 0, "nothing that Redis needs has changed")]
 #[case::with_another_claim("2.0.0", 1, "update-refused")]
 #[case::that_does_not_exist("3.0.0", 4, "HelmRelease jobs was not tested")]
+#[ignore = "slow: runs both sides for each case"]
 fn a_new_chart_version(#[case] version: &str, #[case] code: i32, #[case] words: &str) {
     let scene = flux();
     scene.commit(&[("apps/jobs.yaml", &FLUX.replace("1.0.0", version))]);

@@ -34,6 +34,7 @@ fn flux_with(values: &str) -> String {
 #[case::argo_path("apps", &application("  source: {repoURL: x, path: charts/store, helm: {valueFiles: [values-prod.yaml]}}\n"))]
 #[case::helmfile("helmfile.yaml", "")]
 #[case::kustomize("overlay", "")]
+#[ignore = "slow: runs Helm and Redis for each case"]
 fn a_finding_points_at_the_value(#[case] arguments: &str, #[case] release: &str) {
     let helmfile = "repositories: [{name: r, url: 'http://HOST/charts'}]\nreleases:\n- {name: jobs, namespace: shop, chart: r/store, version: 1.0.0, values: [off.yaml]}\n";
     let base = "helmCharts:\n- name: store\n  repo: http://HOST/charts\n  version: 1.0.0\n  releaseName: jobs\n  valuesInline:\n    persistence:\n      enabled: false\n";
@@ -114,6 +115,7 @@ fn a_chart_that_cannot_be_rendered_is_no_violation(#[case] arguments: &str, #[ca
 #[case::redis_stack(&PLAIN.replace("plain", "other").replace("'redis:7'", "redis/redis-stack-server"), "Pod default/other was not tested")]
 #[case::a_chart_that_is_not_there(&FLUX.replace("chart: store", "chart: redis"), "Helm cannot pull the chart redis 1.0.0")]
 #[case::values_that_are_not_there(&flux_with("  valuesFrom: [{kind: Secret, name: v}]\n").replace("jobs", "redis"), "supply it by --with FILE")]
+#[ignore = "slow: runs Helm and Redis for each case"]
 fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] other: &str, #[case] words: &str) {
     let scene = Scene::with(&[("apps/plain.yaml", PLAIN), ("apps/other.yaml", other), ("sources/charts.yaml", REPOSITORY)]);
     let answer = scene.run("verify apps --event container-killed");

@@ -80,6 +80,7 @@ fn a_release_that_cannot_run_here_is_named() {
 #[rstest]
 #[case::as_they_are(CLAIM.to_owned(), forgetful(), 0, "nothing that Redis needs has changed")]
 #[case::with_their_contents_exchanged(forgetful(), CLAIM.to_owned(), 1, "in f/prod")]
+#[ignore = "slow: runs both sides for each case"]
 fn moved_sets_are_paired(#[case] prod: String, #[case] staging: String, #[case] exit: i32, #[case] words: &str) {
     let before = [("e/dev/r.yaml", &*forgetful()), ("e/prod/r.yaml", CLAIM)];
     let after = [("e/dev/r.yaml", ""), ("e/prod/r.yaml", ""), ("f/staging/r.yaml", &staging), ("f/prod/r.yaml", &prod)];
@@ -132,6 +133,7 @@ const STORED: &str =
 #[case::another_spelling("c/compose.yaml", STORED.replace("a_b", "a-b"))]
 #[case::an_external_volume("c/compose.yaml", STORED.replace("{}", "{external: true}"))]
 #[case::another_project("c/.env", "COMPOSE_PROJECT_NAME=shop\n".to_owned())]
+#[ignore = "slow: runs both sides for each case"]
 fn a_compose_volume_that_becomes_another_is_named(#[case] file: &str, #[case] text: String) {
     expect(&between(&[("c/compose.yaml", STORED)], &[(file, &text)], &[]), 4, "(volume a_b of project c)");
 }

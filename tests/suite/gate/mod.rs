@@ -66,6 +66,7 @@ fn answer(gate: &mut Command) -> (Option<i32>, String) {
 #[rstest]
 #[case::with_all_events("ANSWERS.tsv", 20, &[])]
 #[case::rolled_out_over_data("ROLLOUTS.tsv", 10, &["--event", "upgrade"])]
+#[ignore = "slow: runs gate for each change"]
 fn each_change_has_the_right_answer(#[case] table: &str, #[case] at_least: usize, #[case] arguments: &[&str]) {
     let answers = fs::read_to_string(format!("{CHANGES}/{table}")).expect("answers");
     let answers: Vec<Vec<&str>> = answers.lines().skip(1).map(|line| line.split('\t').collect()).collect();

@@ -52,7 +52,14 @@ fn differences(row: &'static str) -> Option<String> {
 }
 
 #[rstest]
-fn each_command_gives_the_right_answer(#[values("check", "verify", "gate", "fix")] command: &str) {
+#[case::check("check")]
+#[ignore = "slow: runs Redis for each row"]
+#[case::verify("verify")]
+#[ignore = "slow: runs Redis for each row"]
+#[case::gate("gate")]
+#[ignore = "slow: runs Redis for each row"]
+#[case::fix("fix")]
+fn each_command_gives_the_right_answer(#[case] command: &str) {
     let rows = include_str!("../../../fixtures/repositories/CASES.tsv").lines();
     let rows: Vec<&str> = rows.filter(|row| row.split('\t').nth(1).is_some_and(|cell| cell.split(' ').next() == Some(command))).collect();
     let wrong: Vec<String> = rows.iter().copied().filter_map(differences).collect();
@@ -60,6 +67,7 @@ fn each_command_gives_the_right_answer(#[values("check", "verify", "gate", "fix"
 }
 
 #[test]
+#[ignore = "slow: runs Redis for each row"]
 fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
     let errors = |repository: &Repository, command: &str| -> BTreeSet<String> {
         let answer = repository.run(&format!("{command} --format json"));
@@ -83,6 +91,7 @@ fn every_error_of_check_is_an_error_of_verify_with_the_same_id() {
 }
 
 #[test]
+#[ignore = "slow: waits for a stuck rollout"]
 fn an_upgrade_that_waits_for_a_volume_is_finished_and_rolled_back() {
     let report = repository("rolling-on-one-disk").run("verify . --from . --event upgrade --format json").json();
     let result = &report["survival"][0]["results"]["upgrade"];

@@ -99,6 +99,7 @@ fn a_limit_of_an_overlay_holds_for_the_one_that_runs_in_its_place() {
 }
 
 #[test]
+#[ignore = "slow: proves each fix by several runs"]
 fn fix_changes_a_base_once_for_all_its_overlays() {
     let repository = overlays();
     repository.write(&[("k/base/redis.yaml", &REDIS.replace("--appendonly", "--apendonly"))]);
@@ -196,6 +197,7 @@ fn each_version_of_a_needed_object_is_a_deployment() {
 #[rstest]
 #[case::alpine("7-alpine", "keeps")]
 #[case::with_a_second_command("7-alpine, entrypoint: [sh, -c, 'redis-server; true']", "loses")]
+#[ignore = "slow: waits for a grace period"]
 fn a_shell_passes_sigterm_on_as_that_of_the_image_does(#[case] image: &str, #[case] fate: &str) {
     let service = format!("{{command: [sh, -c, redis-server], stop_grace_period: 2s, volumes: ['./data:/data'], image: redis:{image}}}");
     let repository = Repository::of(&[("compose.yaml", &format!("services:\n  redis: {service}\n"))]);

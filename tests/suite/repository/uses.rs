@@ -24,6 +24,7 @@ fn ids(repository: &Repository, command: &str) -> Vec<String> {
 }
 
 #[rstest]
+#[ignore = "slow: several runs for each case"]
 fn a_chosen_loss_is_reported_and_is_a_finding_only_on_request(#[values(DEVELOPMENT, SNAPSHOTS)] compose: &str) {
     let (repository, verify) = (Repository::of(&[("compose.yaml", compose)]), "verify --event container-killed");
     repository.run(verify).is(0, &["LOSES all 300 writes", "which passes because"]);

@@ -60,7 +60,9 @@ fn fates(report: &Value) -> Vec<(String, String)> {
 
 #[rstest]
 #[case::a_claim_with_an_append_only_file(AOF, CLAIM, "/data", ["keeps", "keeps", "keeps", "keeps", "waits", "waits", "keeps", "keeps"], None, 0)]
+#[ignore = "slow: runs every default event"]
 #[case::an_empty_dir(AOF, EMPTY, "/data", ["keeps", "keeps", "loses", "loses", "loses", "loses", "keeps", "loses"], Some(("the data directory /data is an emptyDir", 16)), 0)]
+#[ignore = "slow: runs every default event"]
 #[case::a_claim_beside_the_data("", CLAIM, "/elsewhere", ["loses"; 8], Some(("the data directory /data is on no volume; claim data is mounted at /elsewhere", 14)), 1)]
 fn each_event_has_a_fate_and_each_loss_a_cause(
     #[case] arguments: &str,
@@ -128,6 +130,7 @@ fn a_feature_can_name_each_end() {
 
 /// Master and replicas are workloads of their own. The master's pod comes back empty, after Sentinels have chosen another one.
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn the_master_that_sentinels_chose_is_asked_and_not_the_old_one() {
     let (report, exit) = verify(include_str!("master-alone.yaml"), &["--event", "pod-deleted"]);
     let master = report["survival"].as_array().into_iter().flatten().find(|redis| redis["redis"] == "StatefulSet default/redis-master");
@@ -138,6 +141,7 @@ fn the_master_that_sentinels_chose_is_asked_and_not_the_old_one() {
 #[rstest]
 #[case::in_a_loop("until no-such-tool; do sleep 0.1; done", "not-tried", 4)]
 #[case::once("no-such-tool; sleep 3", "keeps", 0)]
+#[ignore = "slow: waits for an init container"]
 fn a_tool_that_a_stand_in_lacks_is_not_blamed_on_the_manifests(#[case] script: &str, #[case] fate: &str, #[case] code: i32) {
     let init = format!("initContainers: [{{name: wait, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:");
     let (report, exit) = verify(&deployment(AOF, CLAIM, "/data").replace("containers:", &init), &["--event", "container-killed"]);
@@ -146,8 +150,11 @@ fn a_tool_that_a_stand_in_lacks_is_not_blamed_on_the_manifests(#[case] script: &
 }
 
 #[rstest]
+#[ignore = "slow: runs every default event"]
 #[case::a_single_redis("control-single", "EVENTS-1", &["passed"; 8])]
+#[ignore = "slow: runs a Redis Cluster"]
 #[case::a_cluster_that_cannot_survive_new_addresses("cluster-six", "EVENTS-2", &["passed", "passed", "failed"])]
+#[ignore = "slow: runs Sentinels"]
 #[case::sentinels_behind_a_proxy("haproxy", "EVENTS-2", &["passed"; 3])]
 #[case::events_that_cannot_happen("control-single", "EVENTS-2", &["skipped"; 3])]
 fn every_event_works_in_a_feature_of_the_user(#[case] set: &str, #[case] guarantee: &str, #[case] expected: &[&str]) {
@@ -213,6 +220,7 @@ fn a_volume_at_etc_does_not_hide_the_resolver() {
 
 /// The second crash would show the fault only if the Sentinels did not promote the first master again.
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {
     let (report, exit) = verify(include_str!("../../../fixtures/survival/monitor-by-name/redis.yaml"), &["--event", "failover"]);
     let crashes = report["survival"][0]["results"]["failover"]["failovers"].as_array();

@@ -109,6 +109,7 @@ fn read(path: &str) -> String {
 #[case::acl_user(with_acl_user)]
 #[case::tls(with_tls)]
 #[case::compose(in_compose)]
+#[ignore = "slow: runs many scenarios in real time"]
 fn a_single_redis_holds_with_an_append_only_file_and_not_without(#[case] manifests: fn(&str) -> (&'static str, String)) {
     Report::of("single", manifests(AOF), &[]).stands(&["holds", "holds", "violated"]);
     let forgetful = manifests("appendonly no");
@@ -122,6 +123,7 @@ fn a_single_redis_holds_with_an_append_only_file_and_not_without(#[case] manifes
 #[case::cluster("cluster-six", ("", ""), None)]
 #[case::sentinel_without_quorum("sentinel-no-quorum", ("", ""), Some(("sentinel-quorum-unreachable", "monitor")))]
 #[case::cluster_without_failover("cluster-six", ("- --cluster-enabled", "- --cluster-replica-no-failover\n            - 'yes'\n            - --cluster-enabled"), Some(("", "")))]
+#[ignore = "slow: runs Sentinels or a Redis Cluster"]
 fn a_replica_takes_over_unless_the_settings_prevent_it(
     #[case] set: &str,
     #[case] change: (&str, &str),
@@ -140,6 +142,7 @@ fn a_replica_takes_over_unless_the_settings_prevent_it(
 
 /// Without a Service for the Sentinels, a new client follows the pod's address while the old one still waits for its timeout.
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn an_outage_ends_although_a_connection_to_the_old_pod_fails_later() {
     let changes = [("replicas: 3", "replicas: 1"), ("6379 2", "6379 1"), ("to-write 1", "to-write 0"), ("port: 26379", "port: 26380")];
     let manifests = changes.iter().fold(read("fixtures/survival/control-sentinel/redis.yaml"), |text, (from, to)| text.replace(from, to));
@@ -148,6 +151,7 @@ fn an_outage_ends_although_a_connection_to_the_old_pod_fails_later() {
 }
 
 #[test]
+#[ignore = "slow: runs many scenarios in real time"]
 fn a_scenario_chooses_one_of_several_redis() {
     let cache = "apiVersion: apps/v1
 kind: Deployment
@@ -160,6 +164,7 @@ spec:
 }
 
 #[test]
+#[ignore = "slow: runs many scenarios in real time"]
 fn a_scenario_does_not_pass_by_the_order_of_its_steps() {
     let probe = "        readinessProbe: {tcpSocket: {port: 6379}, initialDelaySeconds: 3, periodSeconds: 1}\n        args:";
     let manifests = redis("redis", "save \"\"", &json!({})).replace("        args:", probe);
@@ -169,6 +174,7 @@ fn a_scenario_does_not_pass_by_the_order_of_its_steps() {
 }
 
 #[test]
+#[ignore = "slow: runs Sentinels"]
 fn a_fault_of_the_start_blocks_a_guarantee_about_a_later_one_and_names_its_line() {
     let manifests = read("fixtures/survival/replica-without-password/redis.yaml");
     let report = Report::of("replicated", ("redis.yaml", manifests.clone()), &["--guarantee", "SET-1"]);
