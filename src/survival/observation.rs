@@ -10,10 +10,42 @@ use crate::{manifest::Place, survival::events::Fills};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
+/// The version of `observation.json`. A file without one has version 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "u64", into = "u64")]
+pub(crate) struct Schema;
+
+impl Schema {
+    /// A new field does not raise it.
+    const CURRENT: u64 = 1;
+}
+
+impl From<Schema> for u64 {
+    fn from(_: Schema) -> Self {
+        Schema::CURRENT
+    }
+}
+
+impl TryFrom<u64> for Schema {
+    type Error = String;
+
+    fn try_from(found: u64) -> Result<Self, String> {
+        if found > Self::CURRENT {
+            return Err(format!(
+                "this version reads observations up to schema {}: update redis-conformance to read schema {found}",
+                Self::CURRENT
+            ));
+        }
+        Ok(Self)
+    }
+}
+
 /// The record of one event. Times are milliseconds since the run began.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Observation {
+    /// Written first, so that a newer file is refused before a changed field fails to parse.
+    pub(crate) schema: Schema,
     /// `None` if no event was injected.
     pub(crate) event: Option<Event>,
     /// Why the event could not happen to this deployment.
@@ -353,5 +385,42 @@ impl Observation {
     pub(super) fn set_event(&mut self, event: Event) {
         let is_unpromised = |earlier: &Event| self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none());
         self.event = self.event.filter(is_unpromised).or(Some(event));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Observation;
+    use serde_json::{Value, json};
+
+    /// The paths of the values of `old` that `new` lacks.
+    fn lost(path: &str, old: &Value, new: &Value) -> Vec<String> {
+        match old {
+            Value::Object(fields) => fields.iter().flat_map(|(name, old)| lost(&format!("{path}/{name}"), old, new)).collect(),
+            Value::Array(items) if !items.is_empty() => {
+                items.iter().enumerate().flat_map(|(at, old)| lost(&format!("{path}/{at}"), old, new)).collect()
+            }
+            _ => Vec::from_iter((new.pointer(path) != Some(old)).then(|| path.to_owned())),
+        }
+    }
+
+    #[test]
+    fn a_released_file_without_a_version_opens_and_keeps_every_field() {
+        let released: Value = serde_json::from_str(include_str!("../../tests/released/observation.json")).expect("JSON");
+        let observation: Observation = serde_json::from_value(released.clone()).expect("an observation");
+        assert_eq!((released.get("schema"), lost("", &released, &json!(observation))), (None, Vec::new()));
+    }
+
+    #[test]
+    fn a_file_begins_with_its_version_and_opens_again() {
+        let text = serde_json::to_string(&Observation::default()).expect("JSON");
+        assert!(text.starts_with(r#"{"schema":1,"#), "{text}");
+        assert_eq!(serde_json::from_str::<Observation>(&text).expect("an observation"), Observation::default());
+    }
+
+    #[test]
+    fn a_newer_file_is_refused_with_the_remedy() {
+        let error = serde_json::from_str::<Observation>(r#"{"schema": 2, "event": "a-later-event"}"#).expect_err("newer").to_string();
+        assert!(error.contains("up to schema 1: update redis-conformance to read schema 2"), "{error}");
     }
 }

@@ -100,6 +100,8 @@ fn gate_and_a_path_still_give_every_report() {
     are_as_listed(include_str!("gate.tsv"), &[json(&read("gate.json"))]);
     are_as_listed(include_str!("survival.tsv"), &[json(&read("verify.json"))]);
     are_as_listed(include_str!("messages.tsv"), &read("verify.messages").lines().map(json).collect::<Vec<_>>());
+    let observation = read("../repository/.redis-conformance/evidence/latest/GEN-1-container-killed-1/observation.json");
+    are_as_listed(include_str!("observation.tsv"), &[json(&observation)]);
     for command in ["gate", "verify"] {
         let report = |format: &str| read(&format!("{command}.{format}"));
         are_as_listed(include_str!("sarif.tsv"), &[json(&report("sarif"))]);
@@ -138,6 +140,44 @@ fn check_and_fix_still_give_every_report() {
     assert_eq!(json(&read("fix.json"))["written"], json!(["broken/shop.yaml"]));
     let bytes = json(&read("capacity.json"))["survival"][0]["results"]["restart-at-capacity"]["capacity"]["data_bytes"].as_u64();
     assert!(bytes.is_some_and(|bytes| (1 << 20..8 << 20).contains(&bytes)), "data-size is 2MiB, and the data has {bytes:?} bytes");
+}
+
+#[test]
+fn fix_still_reports_preparations_and_what_it_did_not_fix() {
+    let folder = shop::folder();
+    shop::run(folder.path(), include_str!("partial-repair.sh"));
+    let reports = ["bare.json", "failing.json"].map(|name| json(&fs::read_to_string(folder.path().join(name)).expect(name)));
+    are_as_listed(include_str!("partial-fix.tsv"), &reports);
+}
+
+#[test]
+fn the_json_report_of_list_still_has_every_field() {
+    let output = shop::run(shop::folder().path(), include_str!("list.sh"));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    are_as_listed(include_str!("list.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+}
+
+/// A cached verdict is read, and written as a report.
+#[test]
+fn rare_fields_of_a_scenario_and_the_events_not_run_still_have_their_names() {
+    let finding = |kind| {
+        json!({
+            "id": "probe-kills-redis", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis",
+            "fix": {"text": "how", "verified": false, "safe_for_existing_data": true, "kind": kind},
+        })
+    };
+    let mut cached = json(include_str!("cache/verdict.json"));
+    let scenario = &mut cached["scenarios"][0];
+    scenario["findings"] = json!(["new-startup-probe", "longer-startup-probe"].map(finding));
+    scenario["survival"]["of_compose"] = json!(true);
+    scenario["survival"]["old_do_not_run"] = json!(true);
+    scenario["survival"]["faults_left_out"] = json!("why");
+    scenario["survival"]["capacity"] = json!({"slowest_sync_ms": 7});
+    let mut run = runs().remove(0);
+    run.limited_by.clear();
+    run.verdict = serde_json::from_value(cached).expect("a verdict");
+    let report = json(&(Format::named("json").expect("a format").render)(&run, &Style::PLAIN));
+    are_as_listed(include_str!("rare.tsv"), &[report]);
 }
 
 #[test]

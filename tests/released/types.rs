@@ -1,0 +1,48 @@
+//! Users write literals of these types and match on them exhaustively, so a new field or variant breaks their build, and this one.
+//!
+//! Do not add to the patterns. Put a new field into a type that is `#[non_exhaustive]` or has private fields.
+
+use redis_conformance::{
+    config::Config,
+    verdict::{ScenarioResult, change::Changes, survival::Event},
+};
+
+/// Compiles only if the struct has exactly these fields, all public.
+macro_rules! has_only {
+    ($name:ident: $($field:ident)+) => {
+        const _: fn(&$name) = |$name { $($field: _),+ }| {};
+    };
+}
+
+has_only!(Config: accept clients data_budget data_size images mcp registries systems limits uses all_findings real_time);
+has_only!(Changes: changes remarks undecided findings error of_compose);
+has_only!(ScenarioResult:
+    system feature guarantee promise scenario place repetition outcome cause steps notes findings manifests fixtures started took evidence
+    history survival retried
+);
+
+#[test]
+fn there_are_still_the_same_events_with_the_same_names() {
+    for event in Event::ALL {
+        let name = match event {
+            Event::ContainerKilled => "container-killed",
+            Event::ContainerTerminated => "container-terminated",
+            Event::PodDeleted => "pod-deleted",
+            Event::PodForceDeleted => "pod-force-deleted",
+            Event::Rollout => "rollout",
+            Event::NodeDrained => "node-drained",
+            Event::NodeRebooted => "node-rebooted",
+            Event::NodeLost => "node-lost",
+            Event::Failover => "failover",
+            Event::MasterIsolated => "master-isolated",
+            Event::AllPodsDeleted => "all-pods-deleted",
+            Event::Upgrade => "upgrade",
+            Event::PowerCut => "power-cut",
+            Event::MemoryFull => "memory-full",
+            Event::DiskFull => "disk-full",
+            Event::RestartAtCapacity => "restart-at-capacity",
+            Event::BackupRestored => "backup-restored",
+        };
+        assert_eq!(serde_json::json!(event), name);
+    }
+}
