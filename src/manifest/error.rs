@@ -77,8 +77,16 @@ pub enum ManifestError {
         /// What it leads to, and the remedy.
         words: String,
     },
+    /// References form a cycle, or expand beyond a limit.
+    #[error("{place}: {words}")]
+    Reference {
+        /// The reference, or the file or folder that it leads to.
+        place: Place,
+        /// Which limit, and the remedy.
+        words: String,
+    },
     /// A Helm chart, which is no manifest before it is rendered, and no `helm` to do so.
-    #[error("{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it, or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and give that file", chart = .chart.display())]
+    #[error("{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it with {helm}; or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and give that file", helm = crate::remedy::HELM, chart = .chart.display())]
     Chart {
         /// The first template's line.
         place: Place,
@@ -110,7 +118,7 @@ pub enum ManifestError {
         why: String,
     },
     /// No program renders kustomizations.
-    #[error("{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install one of them", path = .path.display())]
+    #[error("{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install one of them with {kubectl}", kubectl = crate::remedy::KUBECTL, path = .path.display())]
     NoKustomize {
         /// The kustomization's folder.
         path: PathBuf,
@@ -142,6 +150,7 @@ impl ManifestError {
             | Self::NotAnObject { place, .. }
             | Self::Compose { place, .. }
             | Self::Outside { place, .. }
+            | Self::Reference { place, .. }
             | Self::Release { place, .. }
             | Self::Chart { place, .. } => place.clone(),
             Self::Missing { path }

@@ -1,5 +1,14 @@
 //! `$(NAME)` in commands, arguments and values, as Kubernetes expands it.
 
+use super::guard::{Cost, Guard, Refused};
+
+/// [`expand`] within a budget.
+pub(crate) fn expand_within(guard: &Guard, text: &str, value: &dyn Fn(&str) -> Option<String>) -> Result<String, Refused> {
+    let within = |name: &str| guard.check().ok().and_then(|()| value(name)).filter(|value| guard.spend(Cost::Text, value.len()).is_ok());
+    let expanded = expand(text, &within);
+    guard.check().map(|()| expanded)
+}
+
 /// Replaces `$(NAME)` by what `value` knows, leaves what it does not, and makes `$$` a dollar.
 #[must_use]
 pub fn expand(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {

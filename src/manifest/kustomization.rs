@@ -2,6 +2,7 @@
 
 use super::{
     ManifestError, Object, Place, files,
+    guard::traverse,
     json::{every_text, list, text},
     yaml,
 };
@@ -43,16 +44,12 @@ impl Kustomization {
     /// All kustomizations that one refers to, itself first, then depth first in the order of the text.
     pub(super) fn read_all(folder: &Path) -> Result<Vec<Self>, ManifestError> {
         let mut found: Vec<Self> = Vec::new();
-        let mut folders = vec![folder.to_owned()];
-        let mut seen = BTreeSet::new();
-        while let Some(folder) = folders.pop() {
-            if !seen.insert(files::normal(&folder)) {
-                continue;
-            }
-            let Some(kustomization) = Self::read(&folder)? else { continue };
-            folders.extend(kustomization.bases().into_iter().rev());
-            found.push(kustomization);
-        }
+        traverse(folder, |folder| {
+            let kustomization = Self::read(folder)?;
+            let bases = kustomization.iter().flat_map(Self::bases).collect();
+            found.extend(kustomization);
+            Ok(bases)
+        })?;
         Ok(found)
     }
 
@@ -71,11 +68,10 @@ impl Kustomization {
 
     /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.
     pub(super) fn check_references(folder: &Path) -> Result<(), ManifestError> {
-        let (mut folders, mut seen) = (vec![files::normal(folder)], BTreeSet::new());
-        while let Some(folder) = folders.pop() {
-            let Some(file) = files::kustomization_in(&folder).filter(|_| seen.insert(folder.clone())) else { continue };
-            check_size(&file)?;
-            let Some(kustomization) = Self::read(&folder)? else { continue };
+        traverse(&files::normal(folder), |folder| {
+            let mut folders = Vec::new();
+            files::kustomization_in(folder).iter().try_for_each(|file| check_size(file))?;
+            let Some(kustomization) = Self::read(folder)? else { return Ok(folders) };
             let fields = ["resources", "bases", "components", "generators", "transformers", "validators"];
             for (at, entry) in fields.iter().flat_map(|field| kustomization.object.items_at(&format!("/{field}"))) {
                 let written = entry.as_str().unwrap_or_default();
@@ -93,8 +89,8 @@ impl Kustomization {
                 .iter()
                 .filter(|path| path.is_file() && trust::is_inside(path))
                 .try_for_each(|path| check_size(path))?;
-        }
-        Ok(())
+            Ok(folders)
+        })
     }
 
     /// Every file and folder that any word in it leads to.

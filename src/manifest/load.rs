@@ -3,7 +3,9 @@
 use super::{
     ChartOptions, Index, ManifestError, ManifestSet, Place, Releases, Roles, Untested, compose,
     concern::has_redis_below,
-    files, helm,
+    files,
+    guard::{Guard, Refused, real},
+    helm,
     kustomization::Kustomization,
     kustomize,
     origin::{Naming, Origins},
@@ -96,8 +98,7 @@ struct Loader {
     releases: Releases,
     /// Why the first chart that was left out cannot be rendered.
     refused: Option<ManifestError>,
-    /// The paths that led here; a release may name its own folder.
-    above: BTreeSet<PathBuf>,
+    guard: Guard,
     /// `--release` has selected the release whose folder this is, and so all releases in it.
     is_selected: bool,
 }
@@ -124,7 +125,9 @@ impl Loader {
         let Plan { kustomizations, charts, files: plain, parsed } = plan;
         let all = kustomizations.iter().chain(&charts).chain(&plain).filter(|_| folder.is_some());
         self.releases.followed.extend(all.map(|path| files::normal(path)));
-        self.above.insert(files::normal(path));
+        if folder.is_none() {
+            self.guard = self.guard.follow(real(path)).map_err(|refused| refused.at(Place::of_file(path)))?;
+        }
         let (given, helmfiles) = (path.to_owned(), helmfiles_in(path, &plain));
         let mut set = ManifestSet::default();
         for kustomization in kustomizations {
@@ -134,7 +137,7 @@ impl Loader {
         set.append(plain);
         folder.iter().for_each(|folder| folder.adopt(&mut set.objects));
         let declared = declared(&set.objects, &helmfiles);
-        let mut installed = self.install(&declared, &mut set).await;
+        let mut installed = self.install(&declared, &mut set).await?;
         for chart in charts.iter().filter(|chart| !declared.iter().any(|declared| declared.paths().contains(&files::normal(chart)))) {
             installed.append(self.chart(chart).await?);
         }
@@ -145,8 +148,8 @@ impl Loader {
     }
 
     /// Reads the folder of a declared release with a loader of its own.
-    fn follow<'f>(&self, folder: &'f Folder) -> BoxFuture<'f, Result<(ManifestSet, Releases), ManifestError>> {
-        let mut loader = Self { above: self.above.clone(), is_selected: true, ..Self::default() };
+    fn follow(folder: &Folder, guard: Guard) -> BoxFuture<'_, Result<(ManifestSet, Releases), ManifestError>> {
+        let mut loader = Self { guard, is_selected: true, ..Self::default() };
         Box::pin(async move {
             let path = Path::new(".").join(&folder.path);
             let set = loader.read(&path, plan_of_declared(&path, folder)?, Some(folder)).await?;
@@ -155,7 +158,7 @@ impl Loader {
     }
 
     /// The objects of the declared releases. What they read in the tree leaves `set`.
-    async fn install(&mut self, declared: &[Declared], set: &mut ManifestSet) -> ManifestSet {
+    async fn install(&mut self, declared: &[Declared], set: &mut ManifestSet) -> Result<ManifestSet, ManifestError> {
         let entries = declared.iter().map(|declared| (declared.name.clone(), declared.subject(), declared.fingerprint(&set.objects)));
         self.releases.declared.extend(entries);
         let selected: Vec<&Declared> = declared.iter().filter(|declared| self.is_selected || declared.is_selected()).collect();
@@ -165,20 +168,31 @@ impl Loader {
         let mut used: BTreeSet<PathBuf> = of_charts.flat_map(Declared::paths).collect();
         self.releases.used.extend(used.iter().cloned());
         used.retain(|path| path.is_dir());
-        let mut nested = Vec::new();
+        let (mut nested, mut reading) = (Vec::new(), Vec::new());
         for declared in selected {
             if let Ok(Installs::Manifests(folder)) = &declared.installs
-                && !self.above.contains(&folder.path)
                 && !declared.place.file.starts_with(&folder.path)
                 && may_lead_to_redis(&folder.path)
             {
-                nested.push((declared, folder));
+                let guard = match self.guard.follow(real(&folder.path)) {
+                    // A release may apply a folder that leads to it.
+                    Err(Refused::Cycle) => continue,
+                    followed => followed.map_err(|refused| refused.at(declared.place.clone()))?,
+                };
+                if guard.is_first_visit((&declared.place, folder)) {
+                    nested.push((declared, folder));
+                    reading.push(Self::follow(folder, guard));
+                } else {
+                    used.insert(folder.path.clone());
+                }
             }
         }
-        let reading: Vec<_> = nested.iter().map(|(_, folder)| self.follow(folder)).collect();
         let results: Vec<_> = stream::iter(reading).buffered(AT_ONCE).collect().await;
         for ((declared, folder), result) in nested.into_iter().zip(results) {
-            let result = result.map_err(|error| error.to_string());
+            let result = match result {
+                Err(error) if self.guard.check().is_err() => return Err(error),
+                result => result.map_err(|error| error.to_string()),
+            };
             match result.and_then(|(manifests, releases)| Ok((Releases::without_clash(manifests, &installed)?, releases))) {
                 Ok((manifests, releases)) => {
                     installed.append(manifests);
@@ -196,7 +210,7 @@ impl Loader {
         set.remarks.retain(|(place, _)| {
             !is_used(&place.file) && (own_files.contains(place.file.as_path()) || !self.releases.used.contains(&*place.file))
         });
-        installed
+        Ok(installed)
     }
 
     /// The objects of a chart that no file declares. One that cannot be rendered does not stand in the way of other manifests.
@@ -242,7 +256,8 @@ impl Loader {
         }
         let failed = failed.map(|(place, words)| ManifestError::Release { place, words });
         // A patch for a chart that is missing fails too.
-        let (output, rendered_in) = match kustomize::render(&folder, &charts).await {
+        let rendered = kustomize::render(&folder, &charts).await;
+        let (output, rendered_in) = match rendered.or_else(|error| super::prerendered::find(&folder).ok_or(error)) {
             Ok(rendered) => rendered,
             Err(error) => return Err(failed.unwrap_or(error)),
         };

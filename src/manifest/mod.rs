@@ -10,6 +10,7 @@ mod encoding;
 mod error;
 mod expand;
 mod files;
+pub(crate) mod guard;
 mod helm;
 mod image;
 mod index;
@@ -28,6 +29,7 @@ mod origin;
 mod plan;
 #[doc(hidden)]
 pub mod pointer;
+mod prerendered;
 mod program;
 #[doc(hidden)]
 pub mod quantity;
@@ -74,6 +76,7 @@ pub use self::{
 pub(crate) use concern::{Concern, values_differences};
 pub(crate) use edit::Edit;
 pub use error::ManifestError;
+pub(crate) use expand::expand_within;
 pub(crate) use files::{glob, kustomization_in, normal, relative};
 pub(crate) use image::Family;
 pub(crate) use index::Index;

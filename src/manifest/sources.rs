@@ -16,10 +16,18 @@ use std::{
 
 /// The files and folders that loading this path reads. What cannot be read is left out: loading reports it.
 pub(crate) fn sources(path: &Path) -> BTreeSet<PathBuf> {
+    of_path(path, leads_to_redis)
+}
+
+pub(super) fn sources_of_plan(path: &Path, plan: Plan) -> BTreeSet<PathBuf> {
+    of_plan(path, plan, leads_to_redis)
+}
+
+fn of_path(path: &Path, leads_to_redis: fn(&Path) -> bool) -> BTreeSet<PathBuf> {
     if let Some(chart) = chart_of_values(path) {
         return chart_with_dependencies(chart).chain([files::normal(path)]).collect();
     }
-    let mut all = sources_of_plan(path, plan(path).unwrap_or_default());
+    let mut all = of_plan(path, plan(path).unwrap_or_default(), leads_to_redis);
     let project: Vec<PathBuf> = compose::files_of(path).into_iter().chain(compose::override_of(path)).collect();
     if project.first().is_some_and(|file| compose::is_compose_file(file)) {
         all.extend(compose::sources(&project).iter().map(|path| files::normal(path)));
@@ -27,7 +35,7 @@ pub(crate) fn sources(path: &Path) -> BTreeSet<PathBuf> {
     all
 }
 
-pub(super) fn sources_of_plan(path: &Path, plan: Plan) -> BTreeSet<PathBuf> {
+fn of_plan(path: &Path, plan: Plan, leads_to_redis: fn(&Path) -> bool) -> BTreeSet<PathBuf> {
     let helmfiles = helmfiles_in(path, &plan.files);
     let mut all: BTreeSet<PathBuf> = plan.files.into_iter().chain(helmfiles.iter().cloned()).collect();
     let mut releases = Vec::new();
@@ -38,7 +46,7 @@ pub(super) fn sources_of_plan(path: &Path, plan: Plan) -> BTreeSet<PathBuf> {
     }
     let texts = all.iter().filter_map(|file| Some((file, files::read_text(file).ok().filter(|text| may_declare(text))?)));
     let objects: Vec<_> = texts.flat_map(|(file, text)| yaml::documents(&text, &files::normal(file).into())).collect();
-    releases.extend(declared(&objects, &helmfiles));
+    releases.extend(declarations(&objects, &helmfiles, leads_to_redis));
     all.extend(releases.iter().flat_map(Declared::sources));
     all.extend(plan.charts.iter().flat_map(|chart| chart_with_dependencies(chart)));
     all.iter().map(|path| files::normal(path)).collect()
@@ -50,7 +58,8 @@ fn chart_with_dependencies(chart: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Whether the files that a path is made from say something about a Redis server.
 fn leads_to_redis(path: &Path) -> bool {
-    has_redis_below(path) || sources(&Path::new(".").join(path)).iter().any(|source| has_redis_below(source))
+    // The files of all its declarations count, so none is followed: one may name this path again.
+    has_redis_below(path) || of_path(&Path::new(".").join(path), |_| true).iter().any(|source| has_redis_below(source))
 }
 
 /// The releases among these objects and in these helmfiles.

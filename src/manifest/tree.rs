@@ -1,15 +1,15 @@
 //! A YAML tree with marks, aliases shared, and its expansion into JSON with places under a limit.
 
-use super::{Place, pointer};
+use super::{
+    Place,
+    guard::{Cost, Guard, Refused},
+    pointer,
+};
 use serde_json::{Map, Value};
 use std::{path::PathBuf, rc::Rc, sync::Arc};
 
 /// Levels of nesting, aliases followed.
 pub(super) const MAX_DEPTH: usize = 128;
-/// Values in one file, aliases followed.
-pub(super) const MAX_NODES: usize = 1_000_000;
-/// Bytes of text, keys and pointers in one file, aliases followed.
-pub(super) const MAX_BYTES: usize = 128 << 20;
 
 /// Text that is not the YAML that Kubernetes reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,46 +72,38 @@ pub(super) struct Key {
     pub(super) merge: bool,
 }
 
-/// What is left of the limits while aliases are followed.
-pub(super) struct Budget {
-    pub(super) nodes: usize,
-    pub(super) bytes: usize,
-}
+impl Node {
+    /// The document as JSON. Its values are counted first, so that a bomb costs nothing.
+    pub(super) fn to_json(&self, guard: &Guard, places: &mut Vec<(String, Place)>, file: &Arc<PathBuf>) -> Result<Value, YamlError> {
+        if let Err(refused) = guard.spend(Cost::Values, self.weight) {
+            let mut heaviest = self;
+            while let Some(child) = heaviest.kind.children().find(|child| child.weight > Cost::Values.limit()) {
+                heaviest = child;
+            }
+            return Err(too_much(refused, heaviest.mark, file));
+        }
+        self.expand(guard, &mut String::new(), places, file)
+    }
 
-impl Budget {
-    /// The tree as JSON; the recursion is at most [`MAX_DEPTH`] deep, which the composer has seen to.
-    pub(super) fn expand(
-        &mut self,
-        node: &Node,
+    /// The recursion is at most [`MAX_DEPTH`] deep, which the composer has seen to.
+    fn expand(
+        &self,
+        guard: &Guard,
         pointer: &mut String,
         places: &mut Vec<(String, Place)>,
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
-        if self.nodes + node.weight > MAX_NODES {
-            // Known before anything of it is made: a bomb costs nothing.
-            let mut heaviest = node;
-            while let Some(child) = heaviest.kind.children().find(|child| child.weight > MAX_NODES) {
-                heaviest = child;
-            }
-            return Err(too_much(heaviest.mark, file));
-        }
-        self.nodes += 1;
-        self.bytes += pointer.len();
-        if let Kind::Scalar(Value::String(text)) = &node.kind {
-            self.bytes += text.len();
-        }
-        if self.bytes > MAX_BYTES {
-            return Err(too_much(node.mark, file));
-        }
         let length = pointer.len();
-        Ok(match &node.kind {
+        let text = if let Kind::Scalar(Value::String(text)) = &self.kind { text.len() } else { 0 };
+        guard.spend(Cost::Content, length + text).map_err(|refused| too_much(refused, self.mark, file))?;
+        Ok(match &self.kind {
             Kind::Scalar(value) => value.clone(),
             Kind::List(items) => {
                 let mut list = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
                     pointer.push_str(&format!("/{index}"));
                     places.push((pointer.clone(), item.mark.place(file)));
-                    list.push(self.expand(item, pointer, places, file)?);
+                    list.push(item.expand(guard, pointer, places, file)?);
                     pointer.truncate(length);
                 }
                 Value::Array(list)
@@ -126,7 +118,7 @@ impl Budget {
                         pointer.push_str(&key.text);
                     }
                     places.push((pointer.clone(), key.mark.place(file)));
-                    map.insert(key.text.to_string(), self.expand(value, pointer, places, file)?);
+                    map.insert(key.text.to_string(), value.expand(guard, pointer, places, file)?);
                     pointer.truncate(length);
                 }
                 Value::Object(map)
@@ -135,7 +127,7 @@ impl Budget {
     }
 }
 
-fn too_much(mark: Mark, file: &Arc<PathBuf>) -> YamlError {
-    let words = format!("more than {MAX_NODES} values or {} MiB of text, aliases followed: is it meant to be a manifest?", MAX_BYTES >> 20);
+pub(super) fn too_much(refused: Refused, mark: Mark, file: &Arc<PathBuf>) -> YamlError {
+    let words = format!("this {refused}, aliases followed: is it meant to be a manifest?");
     YamlError { place: mark.place(file), words }
 }

@@ -4,9 +4,10 @@
 
 use super::{
     Object, Place,
+    guard::{Cost, Guard},
     json::bytes,
     scalar,
-    tree::{Budget, Key, Kind, MAX_DEPTH, MAX_NODES, Mark, Node, YamlError},
+    tree::{Key, Kind, MAX_DEPTH, Mark, Node, YamlError, too_much},
 };
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
 use serde_json::Value;
@@ -78,10 +79,18 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
     let text = untabbed.as_deref().unwrap_or(text);
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
-    let mut composer =
-        Composer { dialect, file, text, stack: Vec::new(), anchors: HashMap::new(), remarks: Vec::new(), nodes: 0, merged: 0, root: None };
+    let mut composer = Composer {
+        dialect,
+        file,
+        text,
+        stack: Vec::new(),
+        anchors: HashMap::new(),
+        remarks: Vec::new(),
+        guard: Guard::default(),
+        root: None,
+    };
     let mut documents = Vec::new();
-    let mut budget = Budget { nodes: 0, bytes: 0 };
+    let expanded = Guard::default();
     let mut began = Mark::default();
     for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|error| composer.refused(&error))?;
@@ -94,7 +103,7 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
                 if let Some(root) = composer.root.take() {
                     let place = Place { file: file.clone(), line: root.mark.line.max(began.line), column: root.mark.column.max(1) };
                     let mut places = Vec::new();
-                    let json = budget.expand(&root, &mut String::new(), &mut places, file)?;
+                    let json = root.to_json(&expanded, &mut places, file)?;
                     if !json.is_null() {
                         documents.push(Object { json, places: places.into_iter().collect(), place });
                     }
@@ -129,8 +138,7 @@ struct Composer<'t> {
     stack: Vec<Frame>,
     anchors: HashMap<usize, Rc<Node>>,
     remarks: Vec<(Place, String)>,
-    nodes: usize,
-    merged: usize,
+    guard: Guard,
     root: Option<Rc<Node>>,
 }
 
@@ -270,10 +278,7 @@ impl Composer<'_> {
     }
 
     fn attach(&mut self, node: Rc<Node>, mark: Mark) -> Result<(), YamlError> {
-        self.nodes += 1;
-        if self.nodes > MAX_NODES {
-            return Err(self.fails(mark, format!("more than {MAX_NODES} values")));
-        }
+        self.guard.spend(Cost::Values, 1).map_err(|refused| too_much(refused, mark, self.file))?;
         match self.stack.last_mut() {
             None => self.root = Some(node),
             Some(Frame { open: Open::List(items), .. }) => items.push(node),
@@ -338,10 +343,7 @@ impl Composer<'_> {
             }
             for source in sources {
                 let Kind::Map(from) = &source.kind else { continue };
-                self.merged += from.len();
-                if self.merged > MAX_NODES {
-                    return Err(self.fails(key.mark, format!("more than {MAX_NODES} values, merge keys followed")));
-                }
+                self.guard.spend(Cost::Values, from.len()).map_err(|refused| too_much(refused, key.mark, self.file))?;
                 for (key, value) in from {
                     put(key.clone(), value.clone());
                 }

@@ -5,6 +5,7 @@ use crate::{
     manifest::{
         concern::{is_compose, is_redis_service},
         files,
+        guard::Guard,
         json::{every_text, map},
     },
     trust,
@@ -67,7 +68,9 @@ pub(in crate::manifest) fn only_changes(file: &Path, base: &Path) -> bool {
 
 /// The files that `COMPOSE_FILE` in the `.env` beside a file names, if they all exist.
 pub(in crate::manifest) fn chosen_by_env(file: &Path) -> Option<Vec<PathBuf>> {
-    let variables = variables::of_env_file(&files::read_text(&file.with_file_name(".env")).ok()?, &BTreeMap::new());
+    let env = file.with_file_name(".env");
+    // Loading the project reports a file that is refused.
+    let variables = variables::of_env_file(&env, &files::read_text(&env).ok()?, &BTreeMap::new(), &Guard::default()).ok()?;
     let chosen: Vec<PathBuf> = variables.get("COMPOSE_FILE")?.split(':').map(|name| file.with_file_name("").join(name)).collect();
     chosen.iter().all(|file| file.is_file() && trust::is_inside(file)).then_some(chosen)
 }

@@ -12,6 +12,7 @@ use crate::{
         ManifestError, Place,
         concern::{is_redis_service, mentions_redis},
         files,
+        guard::{Guard, real},
         json::{every_text, list, map, text},
         pointer,
     },
@@ -24,8 +25,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How deep `include` and `extends` are followed.
-const MAX_DEPTH: usize = 8;
 /// Endings of the samples that projects keep of their env files.
 const SAMPLES: [&str; 5] = [".example", ".sample", ".template", ".dist", "-example"];
 
@@ -48,13 +47,14 @@ struct Resolver {
     unset: BTreeMap<String, Vec<Usage>>,
     written: Written,
     files: BTreeSet<PathBuf>,
+    guard: Guard,
 }
 
 /// Resolves files as `-f A -f B` does.
 pub(super) fn resolve(paths: &[PathBuf], folder: &Path) -> Result<Resolved, ManifestError> {
     // The first reading finds the unset variables, because a stand-in depends on every use of its variable.
     let mut resolver = Resolver::new(folder, Variables::new());
-    let mut model = resolver.project(paths, folder, 0)?;
+    let mut model = resolver.project(paths, folder, &resolver.guard.clone())?;
     let services = map(&model, "/services");
     let is_of_redis = |usage: &Usage| services.get(&usage.service).is_none_or(|service| is_redis_service(&usage.service, service));
     let mut unset = std::mem::take(&mut resolver.unset);
@@ -64,16 +64,16 @@ pub(super) fn resolve(paths: &[PathBuf], folder: &Path) -> Result<Resolved, Mani
     unset.retain(|_, usages| !usages.is_empty());
     let mut remarks = Remarks::new();
     if let Some(first) = unset.keys().next() {
-        let sample = resolver.sample_of(&folder.join(".env"));
+        let sample = resolver.sample_of(&folder.join(".env"))?;
         let stand_ins = unset.iter().map(|(name, usages)| (name.clone(), unset::stand_in(name, usages, sample.get(name)))).collect();
         let remedy = if trust::is_confined() { "pass them with --env" } else { "set them in the environment or in .env" };
         let names = unset.keys().cloned().collect::<Vec<_>>().join(", ");
         remarks.push((resolver.written.place_of_variable(first), format!("stand-ins replace the unset variables {names}; {remedy}")));
         unset.retain(|name, _| sample.get(name).is_none_or(String::is_empty));
         resolver = Resolver { files: resolver.files, ..Resolver::new(folder, stand_ins) };
-        model = resolver.project(paths, folder, 0)?;
+        model = resolver.project(paths, folder, &resolver.guard.clone())?;
     }
-    remarks.extend(resolver.read_env_files(&mut model));
+    remarks.extend(resolver.read_env_files(&mut model)?);
     Ok(Resolved { model, written: resolver.written, remarks, unset, files: resolver.files })
 }
 
@@ -88,47 +88,49 @@ fn entries_mut<'v>(value: &'v mut Value, field: &str) -> impl Iterator<Item = (&
 
 impl Resolver {
     fn new(folder: &Path, stand_ins: Variables) -> Self {
-        let (variables, unset, written, files) = Default::default();
-        Self { folder: folder.to_owned(), variables, stand_ins, unset, written, files }
+        let (variables, unset, written, files, guard) = Default::default();
+        Self { folder: folder.to_owned(), variables, stand_ins, unset, written, files, guard }
     }
 
-    fn env_file(&mut self, file: &Path) -> Option<Variables> {
-        let text = files::read_text(file).ok()?;
+    fn env_file(&mut self, file: &Path) -> Result<Option<Variables>, ManifestError> {
+        let Ok(text) = files::read_text(file) else { return Ok(None) };
         self.files.insert(files::normal(file));
-        Some(variables::of_env_file(&text, &self.variables))
+        variables::of_env_file(file, &text, &self.variables, &self.guard).map(Some)
     }
 
     /// The variables of the sample that stands beside an env file.
-    fn sample_of(&mut self, file: &Path) -> Variables {
+    fn sample_of(&mut self, file: &Path) -> Result<Variables, ManifestError> {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let names = SAMPLES.iter().map(|end| format!("{name}{end}")).chain([format!("example{name}"), format!("sample{name}")]);
-        names.into_iter().find_map(|name| self.env_file(&file.with_file_name(name))).unwrap_or_default()
+        names.into_iter().find_map(|name| self.env_file(&file.with_file_name(name)).transpose()).unwrap_or_else(|| Ok(Variables::new()))
     }
 
     /// The model of files whose relative paths and `.env` are those of `folder`.
-    fn project(&mut self, paths: &[PathBuf], folder: &Path, depth: usize) -> Result<Value, ManifestError> {
+    fn project(&mut self, paths: &[PathBuf], folder: &Path, guard: &Guard) -> Result<Value, ManifestError> {
         let written = Written::read(paths)?;
-        written.check_references(0)?;
+        written.check_references()?;
         self.variables.extend(process_variables());
-        for (name, value) in self.env_file(&folder.join(".env")).unwrap_or_default() {
+        for (name, value) in self.env_file(&folder.join(".env"))?.unwrap_or_default() {
             self.variables.entry(name).or_insert(value);
         }
         let mut model = json!({});
         for file in written.documents() {
-            let mut own = self.filled(file.json.clone(), folder, &file.place.file);
+            let mut own = self.filled(file.json.clone(), folder, &file.place.file)?;
             for (at, _) in file.items_at("/include") {
                 let entry = pointer::get(&own, &at).unwrap_or(&Value::Null);
                 let mut names = Vec::new();
                 every_text(entry.get("path").unwrap_or(entry), &mut names);
                 let included: Vec<PathBuf> = names.into_iter().map(|name| files::normal(&folder.join(name))).collect();
                 let Some(first) = included.first() else { continue };
-                Self::check_nested(first, depth, file.place_of(&at))?;
-                merge("", &mut model, self.project(&included, &first.with_file_name(""), depth + 1)?);
+                let inner = Self::follow(guard, first, None, file.place_of(&at))?;
+                if guard.is_first_visit(&included) {
+                    merge("", &mut model, self.project(&included, &first.with_file_name(""), &inner)?);
+                }
             }
             let unextended = own.clone();
             for (name, service) in entries_mut(&mut own, "services") {
                 let place = file.place_of(&format!("{}/extends", pointer::join("/services", name)));
-                *service = self.extended(name, service.take(), (&unextended, &file.place.file, folder), &place, depth)?;
+                *service = self.extended(name, service.take(), (&unextended, &file.place.file, folder), &place, guard)?;
             }
             merge("", &mut model, own);
         }
@@ -136,13 +138,12 @@ impl Resolver {
         Ok(model)
     }
 
-    fn check_nested(file: &Path, depth: usize, place: Place) -> Result<(), ManifestError> {
-        let words = match () {
-            () if depth >= MAX_DEPTH => "this refers back to itself: remove the reference".to_owned(),
-            () if !file.is_file() => format!("{} is not there: add it or correct the path", file.display()),
-            () => return Ok(()),
-        };
-        Err(ManifestError::Compose { place, words })
+    /// Follows the reference at `place` to a file, or to one service of it.
+    fn follow(guard: &Guard, file: &Path, service: Option<&str>, place: Place) -> Result<Guard, ManifestError> {
+        if !file.is_file() {
+            return Err(ManifestError::Compose { place, words: format!("{} is not there: add it or correct the path", file.display()) });
+        }
+        guard.follow((real(file), service)).map_err(|refused| refused.at(place))
     }
 
     /// A service over the one that it extends. `within` is its file: the content, the path, and where relative paths begin.
@@ -152,15 +153,15 @@ impl Resolver {
         service: Value,
         within: (&Value, &Path, &Path),
         place: &Place,
-        depth: usize,
+        guard: &Guard,
     ) -> Result<Value, ManifestError> {
         let Some(base) = service["extends"].as_str().or(service["extends"]["service"].as_str()) else { return Ok(service) };
         let other = service["extends"]["file"].as_str().map(|other| files::normal(&within.2.join(other)));
         let (file, folder) = other.as_ref().map_or((within.1, within.2.to_owned()), |other| (other, other.with_file_name("")));
-        Self::check_nested(file, depth, place.clone())?;
+        let inner = Self::follow(guard, file, Some(base), place.clone())?;
         let written = Written::read(&[file.to_owned()])?;
         let content = match written.documents().next().filter(|_| other.is_some()) {
-            Some(document) => &self.filled(document.json.clone(), &folder, file),
+            Some(document) => &self.filled(document.json.clone(), &folder, file)?,
             None => within.0,
         };
         let Some(lower) = content["services"].get(base).cloned() else {
@@ -169,25 +170,27 @@ impl Resolver {
                 words: format!("{} has no service {base}: correct the name", file.display()),
             });
         };
-        let mut lower = self.extended(name, lower, (content, file, &folder), place, depth + 1)?;
+        let mut lower = self.extended(name, lower, (content, file, &folder), place, &inner)?;
         self.written.append(written.only(base, name));
         merge("", &mut lower, service);
         Ok(lower)
     }
 
     /// A file's content with its variables filled in, and its paths relative to the project's folder.
-    fn filled(&mut self, mut content: Value, folder: &Path, file: &Path) -> Value {
+    fn filled(&mut self, mut content: Value, folder: &Path, file: &Path) -> Result<Value, ManifestError> {
         self.files.insert(file.to_owned());
         let (variables, stand_ins, unset) = (&self.variables, &self.stand_ins, &mut self.unset);
         let mut fill = |service: &str, field: &str, value: &mut Value| {
             let mut previous = String::new();
             strings_mut(value, &mut |text| {
-                *text = variables::interpolate(text, variables, &mut |name, before| {
+                let mut stand_in = |name: &str, before: &str| {
                     let before = if before.is_empty() && field != "volumes" { &previous } else { before };
                     let before = before[before.ceil_char_boundary(before.len().saturating_sub(64))..].to_owned();
                     unset.entry(name.to_owned()).or_default().push(Usage { service: service.into(), field: field.into(), before });
                     stand_ins.get(name).cloned().unwrap_or_default()
-                });
+                };
+                // The guard keeps a refusal, which is returned below.
+                *text = variables::interpolate(text, variables, &mut stand_in, &self.guard).unwrap_or_default();
                 previous.clone_from(text);
             });
         };
@@ -211,27 +214,31 @@ impl Resolver {
             let absolute = |path: &Path| files::normal(&std::path::absolute(Path::new(".").join(path)).unwrap_or_default());
             rebase(&mut content, &files::relative(&absolute(&self.folder), &absolute(folder)));
         }
-        content
+        self.guard.check().map(|()| content).map_err(|refused| refused.at(Place::of_file(file)))
     }
 
     /// Adds the variables of env files to their services. Returns a remark about those that are missing.
-    fn read_env_files(&mut self, model: &mut Value) -> Option<(Place, String)> {
+    fn read_env_files(&mut self, model: &mut Value) -> Result<Option<(Place, String)>, ManifestError> {
         let mut missing = BTreeMap::new();
         for (name, service) in entries_mut(model, "services").filter(|(_, service)| service["env_file"].is_array()) {
             let mut environment = json!({});
             for entry in list(service, "/env_file") {
                 let written = entry.as_str().unwrap_or(text(entry, "/path"));
                 let file = self.folder.join(written);
-                let variables = self.env_file(&file).or_else(|| (entry["required"] == false).then(Variables::new)).unwrap_or_else(|| {
+                let found = self.env_file(&file)?.or_else(|| (entry["required"] == false).then(Variables::new));
+                let variables = if let Some(variables) = found {
+                    variables
+                } else {
                     let place = self.written.place(&format!("/services/{name}/env_file"), "");
-                    missing.entry(files::normal(&file).display().to_string()).or_insert(place);
-                    let mut sample = self.sample_of(&file);
+                    missing.entry(files::normal(&file).display().to_string()).or_insert_with(|| place.clone());
+                    let mut sample = self.sample_of(&file)?;
                     let commands = ["command", "entrypoint", "healthcheck"].map(|field| service[field].to_string()).concat();
-                    variables::interpolate(&commands, &Variables::new(), &mut |name, _| sample.entry(name.to_owned()).or_default().clone());
+                    let mut note = |name: &str, _: &str| sample.entry(name.to_owned()).or_default().clone();
+                    variables::interpolate(&commands, &Variables::new(), &mut note, &self.guard).map_err(|refused| refused.at(place))?;
                     sample.iter_mut().filter(|(name, _)| unset::is_password(name)).for_each(|(_, value)| *value = STAND_IN_PASSWORD.into());
                     sample.retain(|_, value| !value.is_empty());
                     sample
-                });
+                };
                 merge("", &mut environment, json!(variables));
             }
             let given = map(service, "/environment").iter().filter(|(_, value)| !value.is_null());
@@ -239,7 +246,7 @@ impl Resolver {
             service["environment"] = environment;
         }
         let names = missing.keys().cloned().collect::<Vec<_>>().join(", ");
-        Some((missing.into_values().next()?, format!("stand-ins replace the missing env files {names}")))
+        Ok(missing.into_values().next().map(|place| (place, format!("stand-ins replace the missing env files {names}"))))
     }
 }
 

@@ -1,18 +1,24 @@
 //! Compose's syntax for variables: `${NAME:-default}` in values, and env files.
 
+use crate::manifest::{
+    ManifestError, Place, files,
+    guard::{Cost, Guard, Refused},
+};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// Defaults nest no deeper in any real file.
-const MAX_DEPTH: usize = 32;
-
 /// Fills in the variables of a text. `unset` gets the name of one that has neither a value nor a default, and the text before it.
-pub(super) fn interpolate(text: &str, variables: &Variables, unset: &mut dyn FnMut(&str, &str) -> String) -> String {
+pub(super) fn interpolate(
+    text: &str,
+    variables: &Variables,
+    unset: &mut dyn FnMut(&str, &str) -> String,
+    guard: &Guard,
+) -> Result<String, Refused> {
     let mut filled = String::new();
-    fill(text, variables, unset, &mut filled, 0);
-    filled
+    fill(text, variables, unset, &mut filled, guard)?;
+    Ok(filled)
 }
 
 /// Calls `each` for every text of a value.
@@ -40,14 +46,23 @@ fn braced(text: &str) -> Option<(&str, &str)> {
     inner.find(closes).map(|end| (&inner[..end], &inner[end + 1..]))
 }
 
-fn fill(mut rest: &str, variables: &Variables, unset: &mut dyn FnMut(&str, &str) -> String, filled: &mut String, depth: usize) {
+fn fill(
+    mut rest: &str,
+    variables: &Variables,
+    unset: &mut dyn FnMut(&str, &str) -> String,
+    filled: &mut String,
+    guard: &Guard,
+) -> Result<(), Refused> {
     while let Some((before, after)) = rest.split_once('$') {
         filled.push_str(before);
         let expression;
         (expression, rest) = match braced(after) {
             Some(split) => split,
             // Compose refuses a brace that is not closed.
-            None if after.starts_with('{') => return filled.extend(["$", after]),
+            None if after.starts_with('{') => {
+                filled.extend(["$", after]);
+                return Ok(());
+            }
             None => after.split_at(name_length(after)),
         };
         let (name, form) = expression.split_at(name_length(expression));
@@ -57,34 +72,39 @@ fn fill(mut rest: &str, variables: &Variables, unset: &mut dyn FnMut(&str, &str)
             continue;
         }
         let value = variables.get(name).filter(|value| !value.is_empty() || !form.starts_with(':'));
-        match (form.trim_start_matches(':').split_at_checked(1), value) {
-            (Some(("-", operand)), None) | (Some(("+", operand)), Some(_)) if depth < MAX_DEPTH => {
-                fill(operand, variables, unset, filled, depth + 1);
+        let inserted = match (form.trim_start_matches(':').split_at_checked(1), value) {
+            (Some(("-", operand)), None) | (Some(("+", operand)), Some(_)) => {
+                fill(operand, variables, unset, filled, &guard.nest()?)?;
+                continue;
             }
-            (Some(("+", _)), _) => {}
-            (_, Some(value)) => filled.push_str(value),
-            (_, None) => filled.push_str(&unset(name, filled)),
-        }
+            (Some(("+", _)), _) => continue,
+            (_, Some(value)) => value.clone(),
+            (_, None) => unset(name, filled),
+        };
+        guard.spend(Cost::Text, inserted.len())?;
+        filled.push_str(&inserted);
     }
     filled.push_str(rest);
+    Ok(())
 }
 
 /// The variables of an env file. Its values may use earlier ones, and those of `outer`.
-pub(super) fn of_env_file(text: &str, outer: &Variables) -> Variables {
+pub(super) fn of_env_file(file: &Path, text: &str, outer: &Variables, guard: &Guard) -> Result<Variables, ManifestError> {
     let (mut known, mut own) = (outer.clone(), Variables::new());
-    for line in text.lines().map(|line| line.trim_start_matches('\u{feff}').trim()) {
+    for (line, number) in text.lines().map(|line| line.trim_start_matches('\u{feff}').trim()).zip(1..) {
         let line = line.strip_prefix("export ").unwrap_or(line);
         let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with('#')) else { continue };
-        let filled = |text: &str| interpolate(text, &known, &mut |_, _| String::new());
+        let place = || Place { line: number, ..Place::of_file(files::normal(file)) };
+        let filled = |text: &str| interpolate(text, &known, &mut |_, _| String::new(), guard).map_err(|refused| refused.at(place()));
         let value = match value.trim_start().split_at_checked(1) {
             Some(("'", rest)) => quoted(rest, '\'').replace("\\'", "'"),
-            Some(("\"", rest)) => filled(&quoted(rest, '"').replace("\\\"", "\"").replace("\\n", "\n").replace("\\$", "$$")),
-            _ => filled(value.split(" #").next().unwrap_or(value).trim()),
+            Some(("\"", rest)) => filled(&quoted(rest, '"').replace("\\\"", "\"").replace("\\n", "\n").replace("\\$", "$$"))?,
+            _ => filled(value.split(" #").next().unwrap_or(value).trim())?,
         };
         known.entry(name.trim().to_owned()).or_insert_with(|| value.clone());
         own.insert(name.trim().to_owned(), value);
     }
-    own
+    Ok(own)
 }
 
 /// The text up to the first quote that is not escaped.
@@ -100,7 +120,7 @@ mod tests {
 
     fn filled(text: &str) -> String {
         let variables = [("A", "a"), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        interpolate(text, &variables, &mut |name, _| format!("<{name}>"))
+        interpolate(text, &variables, &mut |name, _| format!("<{name}>"), &Guard::default()).expect("a short text")
     }
 
     #[rstest]
@@ -115,7 +135,8 @@ mod tests {
     #[test]
     fn an_env_file_has_quotes_comments_and_earlier_variables() {
         let text = "\u{feff}# note\r\nexport A = 1 # one\r\nB='$A # b'\r\nC=\"${A}\\\"\" # c\r\nD=x#y\r\nE\r\n";
-        let variables: Vec<String> = of_env_file(text, &Variables::new()).into_iter().map(|(name, value)| name + "=" + &value).collect();
+        let variables = of_env_file(Path::new(".env"), text, &Variables::new(), &Guard::default()).expect("a short file");
+        let variables: Vec<String> = variables.into_iter().map(|(name, value)| name + "=" + &value).collect();
         assert_eq!(variables, ["A=1", "B=$A # b", "C=1\"", "D=x#y"]);
     }
 

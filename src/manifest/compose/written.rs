@@ -3,6 +3,7 @@
 use crate::{
     manifest::{
         ManifestError, Object, Place, files,
+        guard::traverse,
         json::{every_text, map},
         pointer,
         yaml::{self, Dialect},
@@ -11,12 +12,10 @@ use crate::{
 };
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
 };
-
-/// How deep `include` and `extends` are followed.
-const MAX_DEPTH: usize = 8;
 
 /// Files with their text; a later one overrides an earlier one.
 #[derive(Default)]
@@ -56,7 +55,13 @@ impl Written {
     }
 
     /// Refuses the files that Docker Compose would read outside the repository, if the change is not trusted.
-    pub(super) fn check_references(&self, depth: usize) -> Result<(), ManifestError> {
+    pub(super) fn check_references(&self) -> Result<(), ManifestError> {
+        self.admitted_references()?.iter().try_for_each(|file| traverse(file, |file| Self::read(&[file.to_owned()])?.admitted_references()))
+    }
+
+    /// Checks the references of these files alone, and returns the Compose files among them.
+    fn admitted_references(&self) -> Result<Vec<PathBuf>, ManifestError> {
+        let mut nested = BTreeSet::new();
         for (text, file) in self.files.iter().filter(|_| trust::is_confined()) {
             trust::note_compose_variables(text);
             let of_services = map(&file.json, "/services").keys().flat_map(|name| {
@@ -74,19 +79,19 @@ impl Written {
                     // A variable or a URL can lead anywhere.
                     let is_admitted =
                         if written.contains(['$', '~', ':']) { trust::admits_reference(written) } else { trust::admits_path(&path) };
-                    if !is_admitted || is_nested && depth == MAX_DEPTH {
+                    if !is_admitted {
                         return Err(ManifestError::Compose {
                             place: file.place_of(&at),
                             words: trust::outside_message(Path::new(written)),
                         });
                     }
                     if is_nested && path.is_file() && path.extension().is_none_or(|extension| extension != "env") {
-                        Self::read(&[path])?.check_references(depth + 1)?;
+                        nested.insert(path);
                     }
                 }
             }
         }
-        Ok(())
+        Ok(nested.into_iter().collect())
     }
 
     /// Where a field stands, or its entry with that key or text. If no file has the field, where its parent stands.

@@ -62,6 +62,8 @@ impl Inventory {
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
         let (mut found, is_named) = (load_all(&mut scan).await, scan.is_named);
         let is_unrelated = |deployment: &mut Deployment| match &deployment.loaded {
+            // What was not followed may have a Redis.
+            Err(ManifestError::Reference { .. }) => false,
             Err(error) if !is_named => matches!(error, ManifestError::Empty { .. }) || !deployment.candidate.may_have_redis(),
             _ => false,
         };

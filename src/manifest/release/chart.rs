@@ -3,6 +3,7 @@
 use super::{Remote, Source, values};
 use crate::manifest::{
     Object, Place, files,
+    guard::{Cost, Guard, Refused, real},
     json::{list, text},
     yaml,
 };
@@ -16,11 +17,6 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
-
-/// Helm's own limit for an unpacked chart.
-const MAX_BYTES: u64 = 100 << 20;
-/// Deeper dependencies are a cycle.
-const MAX_DEPTH: usize = 8;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
@@ -47,20 +43,35 @@ fn local_dependencies(chart: &Path, about: &Value) -> Vec<PathBuf> {
 
 /// A chart and the folders that it depends on.
 pub(super) fn folders(chart: &Path) -> Vec<PathBuf> {
-    let (mut all, mut next) = (vec![files::normal(chart)], 0);
-    while let Some(chart) = all.get(next).cloned() {
-        let about = values::read(&chart.join("Chart.yaml")).map(|about| about.json).unwrap_or_default();
-        let new: Vec<PathBuf> = local_dependencies(&chart, &about).into_iter().filter(|folder| !all.contains(folder)).collect();
-        all.extend(new);
-        next += 1;
+    let (mut all, mut open, guard) = (Vec::new(), vec![files::normal(chart)], Guard::default());
+    while let Some(chart) = open.pop() {
+        if guard.is_first_visit(real(&chart)) {
+            let about = values::read(&chart.join("Chart.yaml")).map(|about| about.json).unwrap_or_default();
+            open.extend(local_dependencies(&chart, &about));
+        }
+        all.push(chart);
     }
     all
 }
 
-fn unpack(archive: &[u8]) -> io::Result<Files> {
+fn refusal(path: &Path, refused: Refused) -> io::Error {
+    io::Error::other(refused.at(Place::of_file(path)))
+}
+
+/// Spends the size of a file before it is read. An empty one counts as its header in an archive.
+fn spend(guard: &Guard, file: &Path, size: u64) -> io::Result<()> {
+    guard.spend(Cost::Content, usize::try_from(size.max(512)).unwrap_or(usize::MAX)).map_err(|refused| refusal(file, refused))
+}
+
+fn open_archive(packed: impl io::Read) -> tar::Archive<impl io::Read> {
+    tar::Archive::new(GzDecoder::new(packed).take(Cost::Content.limit() as u64))
+}
+
+fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<Files> {
     let mut files = Files::new();
-    for entry in tar::Archive::new(GzDecoder::new(archive).take(MAX_BYTES)).entries()? {
+    for entry in open_archive(packed).entries()? {
         let (mut entry, mut content) = (entry?, Vec::new());
+        spend(guard, name, entry.size())?;
         entry.read_to_end(&mut content)?;
         if entry.header().entry_type().is_file() {
             files.insert(entry.path()?.iter().skip(1).collect(), content);
@@ -70,15 +81,16 @@ fn unpack(archive: &[u8]) -> io::Result<Files> {
 }
 
 /// The files of a chart's folder that describe it or hold templates and values.
-fn read_folder(chart: &Path) -> io::Result<Files> {
-    let (mut files, mut folders) = (Files::new(), vec![PathBuf::new()]);
-    while let Some(folder) = folders.pop() {
+fn read_folder(chart: &Path, guard: &Guard) -> io::Result<Files> {
+    let (mut files, mut folders) = (Files::new(), vec![(PathBuf::new(), guard.clone())]);
+    while let Some((folder, guard)) = folders.pop() {
         for entry in fs::read_dir(Path::new(".").join(chart).join(&folder))? {
             let name = folder.join(entry?.file_name());
             let (path, is_needed) = (chart.join(&name), name.starts_with("templates") || name.starts_with("charts"));
-            if path.is_dir() && is_needed && name.iter().count() < 4 * MAX_DEPTH {
-                folders.push(name);
+            if path.is_dir() && is_needed {
+                folders.push((name, guard.follow(real(&path)).map_err(|refused| refusal(&path, refused))?));
             } else if path.is_file() && (is_needed || files::is_manifest_name(&name) || name == Path::new("Chart.lock")) {
+                spend(&guard, &path, path.metadata()?.len())?;
                 files.insert(name, fs::read(path)?);
             }
         }
@@ -88,17 +100,34 @@ fn read_folder(chart: &Path) -> io::Result<Files> {
 
 impl Chart {
     /// Reads a chart, and gets the dependencies that it does not hold.
-    pub(super) fn load(source: &Source, depth: usize) -> BoxFuture<'_, Result<Self, String>> {
-        Box::pin(Self::load_nested(source, depth))
+    pub(super) async fn load(source: &Source) -> Result<Self, String> {
+        let chart = Self::load_boxed(source, &Guard::default()).await?;
+        chart.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
+        Ok(chart)
     }
 
-    async fn load_nested(source: &Source, depth: usize) -> Result<Self, String> {
+    /// Helm renders a subchart once for each of its aliases.
+    fn check_aliases(&self, above: &Guard) -> io::Result<()> {
+        let guard = above.follow(std::ptr::from_ref(self)).map_err(|refused| refusal(&self.shown.join("Chart.yaml"), refused))?;
+        self.named_subcharts().try_for_each(|(_, chart)| chart.check_aliases(&guard))
+    }
+
+    fn load_boxed<'s>(source: &'s Source, above: &'s Guard) -> BoxFuture<'s, Result<Self, String>> {
+        Box::pin(Self::load_nested(source, above))
+    }
+
+    async fn load_nested(source: &Source, above: &Guard) -> Result<Self, String> {
         let (path, shown) = match source {
             Source::Local(path) => (path.clone(), files::normal(path)),
             Source::Remote(remote) => (remote.fetch().await?, remote.name.clone().into()),
         };
-        let files = if path.is_file() { fs::read(&path).and_then(|archive| unpack(&archive)) } else { read_folder(&path) };
-        let chart = files.and_then(|files| Self::of_files(files, &shown, depth));
+        let guard = &above.follow(real(&path)).map_err(|refused| refusal(&shown.join("Chart.yaml"), refused).to_string())?;
+        let files = if path.is_file() {
+            fs::File::open(&path).and_then(|archive| unpack(&shown, archive, guard))
+        } else {
+            read_folder(&path, guard)
+        };
+        let chart = files.and_then(|files| Self::of_files(files, &shown, guard));
         let mut chart = chart.map_err(|error| format!("the chart {} cannot be read: {error}", shown.display()))?;
         let locked = chart.values(Path::new("Chart.lock")).map(|lock| lock.json).unwrap_or_default();
         for dependency in list(&chart.about.clone(), "/dependencies").iter().filter(|_| !path.is_file()) {
@@ -116,15 +145,13 @@ impl Chart {
                 remote.repository = repository.trim_start_matches('@').trim_start_matches("alias:").into();
                 Source::Remote(remote)
             };
-            chart.subcharts.push(Self::load(&source, depth + 1).await?);
+            chart.subcharts.push(Self::load_boxed(&source, guard).await?);
         }
         Ok(Self { path: Some(path), ..chart })
     }
 
-    fn of_files(all: Files, shown: &Path, depth: usize) -> io::Result<Self> {
-        if depth > MAX_DEPTH {
-            return Err(io::Error::other(format!("its dependencies are nested more than {MAX_DEPTH} levels deep")));
-        }
+    fn of_files(all: Files, shown: &Path, above: &Guard) -> io::Result<Self> {
+        let guard = &above.nest().map_err(|refused| refusal(shown, refused))?;
         let (mut files, mut below) = (Files::new(), BTreeMap::<PathBuf, Files>::new());
         for (name, content) in all {
             let [subchart, rest]: [PathBuf; 2] = [name.iter().take(2).collect(), name.iter().skip(2).collect()];
@@ -133,11 +160,11 @@ impl Chart {
             } else if subchart != name {
                 below.entry(subchart).or_default().insert(rest, content);
             } else if name.extension().is_some_and(|extension| extension == "tgz") {
-                below.insert(name, unpack(&content)?);
+                below.insert(subchart, unpack(&shown.join(name), content.as_slice(), guard)?);
             }
         }
         below.retain(|_, files| files.contains_key(Path::new("Chart.yaml")));
-        let subcharts = below.into_iter().map(|(name, files)| Self::of_files(files, &shown.join(name), depth + 1));
+        let subcharts = below.into_iter().map(|(name, files)| Self::of_files(files, &shown.join(name), guard));
         let about = files.get(Path::new("Chart.yaml")).ok_or_else(|| io::Error::other("it has no Chart.yaml"))?;
         let about = yaml::embedded(&String::from_utf8_lossy(about)).unwrap_or_default();
         Ok(Self {
@@ -214,7 +241,7 @@ impl Chart {
         }
         if own.is_file() {
             let unpacked = scratch.join("unpacked");
-            tar::Archive::new(GzDecoder::new(fs::File::open(&own)?).take(MAX_BYTES)).unpack(&unpacked)?;
+            open_archive(fs::File::open(&own)?).unpack(&unpacked)?;
             own = fs::read_dir(unpacked)?.next().ok_or_else(|| io::Error::other("the chart is empty"))??.path();
         }
         let copy = scratch.join("chart");

@@ -45,7 +45,7 @@ pub(in crate::manifest) enum Installs {
 }
 
 /// A folder or kustomization that Flux or Argo CD applies.
-#[derive(Debug)]
+#[derive(Debug, Hash)]
 pub(in crate::manifest) struct Folder {
     pub(in crate::manifest) path: PathBuf,
     /// For objects that have none.
@@ -85,8 +85,14 @@ impl Declared {
         let part = object.at(at).cloned().unwrap_or_default();
         let fields = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"].map(|field| format!("{at}{field}"));
         let chart = fields.iter().find(|field| object.str_at(field).is_some());
-        let folders =
-            chart.into_iter().filter(|field| !field.ends_with("/name")).cloned().chain([format!("{at}/template/spec/source/path")]);
+        // A chart in a Helm repository has a name, which is no path. Argo CD uses `chart` only for those.
+        let is_name = json::text(&part, "/chart/spec/sourceRef/kind") == "HelmRepository"
+            || json::has(&part, "/chart") && ["/repoURL", "/repo"].iter().any(|field| json::has(&part, field));
+        let folders = chart
+            .into_iter()
+            .filter(|field| !is_name && !field.ends_with("/name"))
+            .cloned()
+            .chain([format!("{at}/template/spec/source/path")]);
         let folders = folders
             .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?))
             .filter(|path| crate::trust::is_inside(path));
@@ -177,7 +183,9 @@ fn values_files(from: &Path, declaration: &serde_json::Value) -> Vec<PathBuf> {
 }
 
 fn add_files(hash: &mut Sha256, path: &Path) {
-    hash.update(fs::read(path).unwrap_or_default());
+    if path.is_file() {
+        hash.update(fs::read(path).unwrap_or_default());
+    }
     let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     for entry in entries.filter(|entry| !entry.ends_with(".git")).collect::<BTreeSet<_>>() {
         hash.update(entry.as_os_str().as_encoded_bytes());

@@ -40,7 +40,7 @@ enum Action {
 
 impl Prepared {
     pub(super) async fn of(release: &Release) -> Result<Self, String> {
-        let (mut chart, options) = (Chart::load(&release.source, 0).await?, ChartOptions::current());
+        let (mut chart, options) = (Chart::load(&release.source).await?, ChartOptions::current());
         let given: Vec<Values> = options.values.into_iter().map(Values::File).collect();
         let (mut values, mut texts) = (Vec::new(), Vec::new());
         for source in release.values.iter().chain(&given) {

@@ -1,7 +1,10 @@
 //! Redis's configuration: files with what they include, then arguments, the later line winning.
 
 use super::unresolved::{CLOSE, OPEN, is_open, shown, unknown};
-use crate::manifest::Place;
+use crate::manifest::{
+    Place,
+    guard::{Guard, Refused},
+};
 use std::collections::BTreeMap;
 
 /// One line of configuration.
@@ -112,7 +115,7 @@ impl Config {
     /// The settings of one config or ACL file, without what it includes.
     pub(crate) fn of_text(text: &str) -> Self {
         let mut config = Self::default();
-        config.read(text, &Place::of_file(""), false, 0, &|_| None);
+        config.read(text, &Place::of_file(""), false, &Guard::default(), &|_| None);
         config
     }
 
@@ -140,7 +143,7 @@ impl Config {
     }
 
     /// Reads a text; `first` is the line above its first one. A missing include is noted; `open` gives the content of a path.
-    pub(super) fn read(&mut self, text: &str, first: &Place, argument: bool, depth: usize, open: Open<'_>) {
+    pub(super) fn read(&mut self, text: &str, first: &Place, argument: bool, guard: &Guard, open: Open<'_>) {
         for (line_text, number) in text.lines().zip(1..) {
             let mut words = split(line_text).into_iter();
             let Some(name) = words.next() else { continue };
@@ -148,7 +151,7 @@ impl Config {
             let place = Place { line, ..first.clone() };
             let values: Vec<String> = words.collect();
             if name.eq_ignore_ascii_case("include") {
-                self.include(values.first().map(String::as_str).unwrap_or_default(), &place, depth, open);
+                self.include(values.first().map(String::as_str).unwrap_or_default(), &place, guard, open);
                 continue;
             }
             if is_open(&name) || !argument && name.starts_with("${") {
@@ -165,21 +168,28 @@ impl Config {
     }
 
     /// Reads a file, or notes that it is not there.
-    pub(super) fn include(&mut self, path: &str, from: &Place, depth: usize, open: Open<'_>) {
-        match open(path) {
-            // Redis itself would go on until it runs out of memory.
-            Some(_) if depth > 8 => {}
-            Some(parts) => {
-                self.files.push(path.to_owned());
-                for (text, first) in parts {
-                    self.read(&text, &first, false, depth + 1, open);
-                }
-            }
-            None => {
-                self.doubt(format!("its configuration is in {}, which no file of these manifests holds", shown(path)), from.clone());
-                self.missing.push((shown(path), from.clone()));
-            }
+    pub(super) fn include(&mut self, path: &str, from: &Place, guard: &Guard, open: Open<'_>) {
+        // One refusal makes every setting unknown, also those of later lines.
+        if guard.check().is_ok()
+            && let Err(refused) = self.read_file(path, from, guard, open)
+        {
+            self.anything.push((usize::MAX, Unknown { why: format!("its config file {} {refused}", shown(path)), place: from.clone() }));
         }
+    }
+
+    fn read_file(&mut self, path: &str, from: &Place, guard: &Guard, open: Open<'_>) -> Result<(), Refused> {
+        let guard = guard.follow(path)?;
+        let Some(parts) = open(path) else {
+            self.doubt(format!("its configuration is in {}, which no file of these manifests holds", shown(path)), from.clone());
+            self.missing.push((shown(path), from.clone()));
+            return Ok(());
+        };
+        guard.spend_texts(parts.iter().flat_map(|(text, _)| text.lines()))?;
+        self.files.push(path.to_owned());
+        for (text, first) in parts {
+            self.read(&text, &first, false, &guard, open);
+        }
+        Ok(())
     }
 
     /// The names of all settings.
@@ -275,7 +285,7 @@ mod tests {
     fn config(text: &str) -> Config {
         let mut config = Config::default();
         let included = |path: &str| (path == "/b.conf").then(|| vec![("port 7000\nappendonly yes\n".to_owned(), Place::of_file("b.conf"))]);
-        config.read(text, &Place { line: 10, ..Place::of_file("a.yaml") }, false, 0, &included);
+        config.read(text, &Place { line: 10, ..Place::of_file("a.yaml") }, false, &Guard::default(), &included);
         config
     }
 
@@ -319,7 +329,7 @@ mod tests {
             words.iter().zip(1..).map(|(word, line)| ((*word).to_owned(), Place { line, ..Place::default() })).collect();
         let mut config = Config::default();
         for (line, place) in lines_of(&arguments) {
-            config.read(&line, &place, true, 0, &|_| None);
+            config.read(&line, &place, true, &Guard::default(), &|_| None);
         }
         assert_eq!(config.setting("save").unwrap().place.line, 3);
         assert!(config.is_on("appendonly", false));

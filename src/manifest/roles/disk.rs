@@ -1,7 +1,7 @@
 //! Files that a container finds at its start: mounted ones, and those that scripts have written.
 
 use super::mounted::{self, File};
-use crate::manifest::{Container, Place};
+use crate::manifest::{Container, Place, guard::Guard};
 use std::collections::BTreeMap;
 
 /// Parts of a file or of what a command prints, each with the place of the line above its first.
@@ -24,8 +24,12 @@ impl Disk<'_> {
         if path.contains(['*', '?']) {
             let mut paths: Vec<&str> = self.mounted.iter().map(|file| file.path.as_str()).filter(|file| fits(path, file)).collect();
             paths.sort_unstable();
-            return Some(paths.into_iter().filter_map(|path| self.open(path)).flatten().collect());
+            return Some(paths.into_iter().filter_map(|path| self.file(path)).flatten().collect());
         }
+        self.file(path)
+    }
+
+    fn file(&self, path: &str) -> Option<Parts> {
         if let Some(written) = self.written.get(&self.key(path)) {
             return Some(written.clone());
         }
@@ -38,20 +42,21 @@ impl Disk<'_> {
     }
 
     /// `cp SOURCE TARGET`; either may be a folder.
-    pub(super) fn copy(&mut self, source: &str, target: &str) {
+    pub(super) fn copy(&mut self, source: &str, target: &str, guard: &Guard) {
+        let Ok(guard) = &guard.follow((source, target)) else { return };
         let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
         let folder = target.trim_end_matches('/');
         if let Some(from) = source.strip_suffix("/*").or_else(|| source.strip_suffix("/.")) {
             let all: Vec<&File> =
                 self.mounted.iter().filter(|file| file.path.strip_prefix(from).is_some_and(|rest| rest.starts_with('/'))).collect();
             for file in all {
-                self.copy(&file.path, &format!("{folder}/"));
+                self.copy(&file.path, &format!("{folder}/"), guard);
             }
             return;
         }
         let is_folder = target.ends_with('/') || (name(source).contains('.') && !name(target).contains('.'));
         let target = if is_folder { format!("{folder}/{}", name(source)) } else { target.to_owned() };
-        if let Some(parts) = self.open(source) {
+        if let Some(parts) = self.open(source).filter(|parts| guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok()) {
             self.write(&target, parts, false);
         }
     }

@@ -1,7 +1,7 @@
 //! What the entry points of known images make of a container's arguments and variables.
 
 use super::{Config, Variable, disk::Disk, mounted::File, script::Word, unresolved::unknown};
-use crate::manifest::{Container, Family, Place};
+use crate::manifest::{Container, Family, Place, guard::Guard};
 
 /// The file that Redis Stack reads if it is mounted.
 const STACK_CONFIG: &str = "/redis-stack.conf";
@@ -96,10 +96,10 @@ pub(super) fn configure(container: &Container<'_>, environment: &[Variable], dis
     let mounted = |name: &str| Some(format!("/opt/bitnami/{product}/mounted-etc/{name}.conf")).filter(|path| disk.open(path).is_some());
     let replaced = Some(format!("/opt/bitnami/{product}/etc/{product}.conf")).filter(|path| disk.open(path).is_some());
     if let Some(file) = mounted(product) {
-        return config.include(&file, &place, 0, &|path| disk.open(path));
+        return config.include(&file, &place, &Guard::default(), &|path| disk.open(path));
     }
     match replaced {
-        Some(file) => config.include(&file, &place, 0, &|path| disk.open(path)),
+        Some(file) => config.include(&file, &place, &Guard::default(), &|path| disk.open(path)),
         None => {
             config.put("dir", &format!("/bitnami/{product}/data"), &place);
             config.put("save", "", &place);
@@ -110,7 +110,7 @@ pub(super) fn configure(container: &Container<'_>, environment: &[Variable], dis
         config.put("cluster-enabled", "yes", &place);
     }
     if let Some(file) = mounted("overrides") {
-        config.include(&file, &place, 0, &|path| disk.open(path));
+        config.include(&file, &place, &Guard::default(), &|path| disk.open(path));
     }
 }
 

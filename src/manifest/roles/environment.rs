@@ -1,7 +1,7 @@
 //! The environment of a container as Kubernetes would make it, and where each value is written.
 
 use super::unresolved::unknown;
-use crate::manifest::{Container, Index, Object, ObjectKey, Place, expand, pointer, yaml::binary};
+use crate::manifest::{Container, Index, Object, ObjectKey, Place, expand_within, guard::Guard, pointer, yaml::binary};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -34,6 +34,11 @@ impl std::fmt::Debug for Variable {
 
 /// All variables that a template gives a container, in the order in which they come to be; a later one replaces an earlier one.
 pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
+    variables_within(&Guard::default(), set, container)
+}
+
+/// The same on the budget of the container's start. If that is exceeded, all values with references are unknown.
+pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
     let owner = container.workload.object;
     let mut found: Vec<Variable> = Vec::new();
     let mut put = |variable: Variable| {
@@ -82,13 +87,21 @@ pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Varia
         put(variable);
     }
     let mut known: BTreeMap<String, String> = BTreeMap::new();
+    let has_references =
+        |variable: &Variable| variable.source.is_none() && variable.value.as_ref().is_some_and(|value| value.contains('$'));
+    let mut expanded = Vec::new();
     for variable in &mut found {
-        if let (Some(value), None) = (&variable.value, &variable.source) {
-            variable.value = Some(expand(value, &|name| known.get(name).cloned()));
+        let is_expanded = has_references(variable);
+        if is_expanded {
+            variable.value = variable.value.as_ref().and_then(|value| expand_within(guard, value, &|name| known.get(name).cloned()).ok());
         }
         if let Some(value) = &variable.value {
             known.insert(variable.name.clone(), value.clone());
         }
+        expanded.extend(is_expanded.then_some(variable));
+    }
+    if guard.check().is_err() {
+        expanded.into_iter().for_each(|variable| variable.value = None);
     }
     found
 }

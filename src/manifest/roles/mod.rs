@@ -19,7 +19,7 @@ mod service_links;
 mod tls;
 mod unresolved;
 
-use super::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place};
+use super::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place, guard::Guard};
 pub use around::ServicePort;
 pub use clients::Address;
 pub use conf::{Config, Setting, Unknown, bytes};
@@ -203,9 +203,10 @@ impl Roles {
         for workload in set.all.workloads() {
             let mut written = Written::new();
             for container in workload.containers() {
-                let environment = environment::variables(set, &container);
+                let guard = Guard::default();
+                let environment = environment::variables_within(&guard, set, &container);
                 let files = mounted::files(set, &container);
-                let start = program::start(&links, &container, &environment, &files, &mut written);
+                let start = program::start(&links, &container, &environment, &files, &mut written, &guard);
                 let seen = Seen { container, environment, files, start };
                 let disk = Disk { container: Some(&seen.container), mounted: &seen.files, written: &mut written };
                 let stays = workload.lasts() && !seen.container.init;

@@ -10,7 +10,7 @@ use super::{
     service_links::ServiceLinks,
     unresolved::unknown,
 };
-use crate::manifest::{Container, Place, expand};
+use crate::manifest::{Container, Place, expand_within, guard::Guard};
 
 /// A container's start.
 #[derive(Debug)]
@@ -81,6 +81,7 @@ pub(super) fn start(
     environment: &[Variable],
     files: &[File],
     written: &mut Written,
+    guard: &Guard,
 ) -> Start {
     let mut known = environment::known(environment);
     let words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
@@ -90,7 +91,9 @@ pub(super) fn start(
     let owner = container.workload.object;
     let fields = |field: &str| -> Vec<Word> {
         let words = container.items(field).filter_map(|(at, word)| Some((word.as_str()?, at)));
-        words.map(|(word, at)| (expand(word, &|name| known.get(name).cloned()), owner.place_of(&at))).collect()
+        words
+            .map_while(|(word, at)| Some((expand_within(guard, word, &|name| known.get(name).cloned()).ok()?, owner.place_of(&at))))
+            .collect()
     };
     let is_redis = is_redis_image(container);
     let server = is_redis.then(|| if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" });
@@ -99,12 +102,15 @@ pub(super) fn start(
     // A container has it whatever its manifests say; a word of theirs cannot name it.
     known.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
     let mut reader = Reader::new(Disk { container: Some(container), mounted: files, written }, known, image_sets_variables(container));
+    reader.guard = guard.clone();
     reader.start(words);
     let hidden = reader
         .hidden
         .into_iter()
         .next()
         .map(|(what, place)| Unknown { why: format!("a part of its start is {what}, which no file of these manifests holds"), place });
+    let refused = guard.check().err().map(|refused| format!("its environment or start script {refused}"));
+    let hidden = refused.map(|why| Unknown { why, place: owner.place_of(&container.pointer) }).or(hidden);
     let may_follow = reader.servers.iter().any(follows);
     let several = reader.servers.iter().filter(|server| !server.helps && !follows(server)).count() > 1;
     let commands = reader.servers.iter().map(|server| server.place.clone()).collect();

@@ -6,12 +6,12 @@ use super::{
     entrypoint, environment, mounted,
     unresolved::{is_open, shown, unknown},
 };
-use crate::manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload};
+use crate::manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload, guard::Guard};
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
 fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
-    let mut config = Config::default();
+    let (mut config, guard) = (Config::default(), Guard::default());
     let open = |path: &str| disk.open(path);
     if seen.start.is_configured_by_image {
         entrypoint::configure(&seen.container, &seen.environment, disk, &mut config);
@@ -21,16 +21,16 @@ fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     // The first word is a file, unless it is an option; a dash is what it is given on its standard input.
     if let Some(((file, place), rest)) = arguments.split_first().filter(|((first, _), _)| first == "-" || !first.starts_with('-')) {
         if file != "-" {
-            config.include(file, place, 0, &open);
+            config.include(file, place, &guard, &open);
         } else if server.input.is_empty() {
             config.doubt("it reads its configuration from a program".to_owned(), place.clone());
         } else {
-            server.input.iter().for_each(|(text, place)| config.read(text, place, false, 0, &open));
+            server.input.iter().for_each(|(text, place)| config.read(text, place, false, &guard, &open));
         }
         arguments = rest;
     }
     for (line, place) in conf::lines_of(arguments) {
-        config.read(&line, &place, true, 0, &open);
+        config.read(&line, &place, true, &guard, &open);
     }
     for (name, variable) in seen.container.workload.object.unset_settings() {
         let place = config.setting(name).map(|setting| setting.place.clone());

@@ -9,20 +9,16 @@ use super::{
     disk::{Disk, Parts, Written},
     unresolved::{CLOSE, OPEN, is_open, shown, unknown},
 };
-use crate::manifest::Place;
+use crate::manifest::{
+    Place,
+    guard::{Cost, Guard},
+};
 use command::kind;
 use std::{collections::BTreeMap, ops::Range};
 use text::{Text, is_name};
 
 /// A word and where it is written.
 pub(super) type Word = (String, Place);
-
-/// Scripts that call scripts are read this far.
-const MAX_DEPTH: usize = 8;
-/// So many commands are read for one container; scripts that call themselves come to an end here.
-const MAX_COMMANDS: usize = 20_000;
-/// A text that grows beyond this is not followed: `A=$A$A` doubles it each time.
-const MAX_TEXT: usize = 1 << 20;
 
 /// What a container or a command starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,8 +88,8 @@ pub(super) struct Reader<'r> {
     directory: Option<Word>,
     /// What was printed in each of the groups that are open.
     printed: Vec<Parts>,
-    depth: usize,
-    read: usize,
+    /// Reading ends when its budget is exceeded; the caller reports that.
+    pub(super) guard: Guard,
 }
 
 /// A command as far as it is read.
@@ -121,8 +117,7 @@ impl<'r> Reader<'r> {
             function: None,
             directory: None,
             printed: vec![Parts::new()],
-            depth: 0,
-            read: 0,
+            guard: Guard::default(),
         }
     }
 
@@ -131,16 +126,36 @@ impl<'r> Reader<'r> {
         self.end(&mut Command { words, ..Command::default() }, false);
     }
 
+    /// Whether the budget covers these words or parts of files.
+    fn affords(&self, texts: &[Word]) -> bool {
+        self.guard.spend_texts(texts.iter().map(|(text, _)| text.as_str())).is_ok()
+    }
+
+    /// The next letter, while the budget lasts.
+    fn peek(&self, text: &Text<'_>) -> Option<char> {
+        text.peek().filter(|_| self.guard.check().is_ok())
+    }
+
+    /// A file, while the budget lasts.
+    fn open(&self, path: &str) -> Option<Parts> {
+        self.guard.check().ok()?;
+        self.disk.open(path).filter(|parts| self.affords(parts))
+    }
+
+    /// Enters a nested text, and returns the guard to restore after it. A script that calls itself in the same way adds nothing new.
+    fn enter(&mut self, text: &str, arguments: Option<&[Word]>) -> Option<Guard> {
+        self.guard.spend(Cost::Text, text.len()).ok()?;
+        let inner = self.guard.follow((text, arguments)).ok()?;
+        Some(std::mem::replace(&mut self.guard, inner))
+    }
+
     /// Reads a script and returns its commands that start a server; `above` is the place of the line above its first.
     fn script(&mut self, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
-        if self.depth == MAX_DEPTH {
-            return Vec::new();
-        }
-        self.depth += 1;
+        let Some(outer) = self.enter(script, Some(&arguments)) else { return Vec::new() };
         let before = (std::mem::replace(&mut self.arguments, arguments), self.function.take());
         let starts = self.commands(&mut Text::new(script, above));
         (self.arguments, self.function) = before;
-        self.depth -= 1;
+        self.guard = outer;
         let located = |(runs, spans): (Runs, Vec<Range<usize>>)| {
             let program = spans.iter().find(|span| kind(&script[(*span).clone()]).is_some()).or(spans.first())?;
             Some(ServerCommand { runs, program: program.clone(), end: spans.last()?.end })
@@ -151,7 +166,7 @@ impl<'r> Reader<'r> {
     fn commands(&mut self, text: &mut Text<'_>) -> Vec<(Runs, Vec<Range<usize>>)> {
         let (mut command, mut starts) = (Command::default(), Vec::new());
         let mut brackets = 0_usize;
-        while let Some(letter) = text.peek() {
+        while let Some(letter) = self.peek(text) {
             match letter {
                 ' ' | '\t' | '\r' => text.skip(1),
                 '#' => text.skip_line(),
@@ -205,7 +220,7 @@ impl<'r> Reader<'r> {
         text.skip(1);
         let bare = name.trim_end_matches('+');
         let mut words = self.lists.remove(bare).filter(|_| bare != name).unwrap_or_default();
-        while let Some(letter) = text.peek() {
+        while let Some(letter) = self.peek(text) {
             match letter {
                 ')' => {
                     text.skip(1);
@@ -216,7 +231,6 @@ impl<'r> Reader<'r> {
                 _ => self.word(text, &mut words),
             }
         }
-        words.truncate(MAX_COMMANDS);
         self.lists.insert(bare.to_owned(), words);
     }
 
@@ -224,7 +238,7 @@ impl<'r> Reader<'r> {
     fn word(&mut self, text: &mut Text<'_>, words: &mut Vec<Word>) {
         let place = text.place();
         let (mut word, mut is_word, mut quote, mut is_list) = (String::new(), false, None, false);
-        while let Some(letter) = text.peek() {
+        while let Some(letter) = self.peek(text) {
             match (quote, letter) {
                 (None, ' ' | '\t' | '\r' | '\n' | ';' | '&' | '|' | '<' | '>' | '(' | ')') => break,
                 (Some(open), close) if open == close => {
@@ -251,18 +265,16 @@ impl<'r> Reader<'r> {
                     }
                 }
                 (_, '$') if text.takes("$@") || text.takes("$*") || text.takes("${@}") => {
-                    words.extend(self.arguments.iter().cloned());
-                    words.truncate(MAX_COMMANDS);
+                    words.extend(Some(&self.arguments).filter(|all| self.affords(all)).into_iter().flatten().cloned());
                     is_list = true;
                 }
                 (_, '$') if let Some(name) = text.list() => {
-                    words.extend(self.lists.get(name).into_iter().flatten().cloned());
-                    words.truncate(MAX_COMMANDS);
+                    words.extend(self.lists.get(name).filter(|all| self.affords(all)).into_iter().flatten().cloned());
                     is_list = true;
                 }
                 (_, '$' | '`') => {
                     let value = self.expansion(text);
-                    if word.len() + value.len() > MAX_TEXT {
+                    if self.guard.spend(Cost::Text, value.len()).is_err() {
                         word = unknown("…");
                     } else if quote.is_some() || is_open(&value) || assigned(&word).is_some() {
                         word.push_str(&value);
@@ -359,24 +371,19 @@ impl<'r> Reader<'r> {
 
     /// A text with its variables filled in, as between double quotes.
     fn filled(&mut self, text: &str) -> String {
-        if self.depth == MAX_DEPTH {
-            return unknown("…");
-        }
-        self.depth += 1;
+        let Some(outer) = self.enter(text, None) else { return unknown("…") };
         let mut text = Text::new(text, &Place::default());
         let mut filled = String::new();
-        while let Some(letter) = text.peek() {
+        while let Some(letter) = self.peek(&text) {
             match letter {
                 '\\' if text.takes("\\$") => filled.push('$'),
-                '$' | '`' if filled.len() > MAX_TEXT => {
-                    filled = unknown("…");
-                    break;
+                '$' | '`' => {
+                    filled.extend(Some(self.expansion(&mut text)).filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok()))
                 }
-                '$' | '`' => filled.push_str(&self.expansion(&mut text)),
                 _ => filled.push(text.take()),
             }
         }
-        self.depth -= 1;
+        self.guard = outer;
         filled
     }
 
@@ -413,7 +420,7 @@ impl<'r> Reader<'r> {
             let mut words = Vec::new();
             text.skip_blanks();
             self.word(text, &mut words);
-            command.input = words.first().and_then(|(path, _)| self.disk.open(path)).unwrap_or_default();
+            command.input = words.first().and_then(|(path, _)| self.open(path)).unwrap_or_default();
         } else {
             text.skip(1);
             self.output(text, command, is_error);
@@ -435,11 +442,10 @@ impl<'r> Reader<'r> {
     /// A command is complete; `pipes` where the next one reads what it prints. Returns the server that it starts, and its spans.
     fn end(&mut self, command: &mut Command, pipes: bool) -> Option<(Runs, Vec<Range<usize>>)> {
         let Command { words, spans, input, output, background } = std::mem::take(command);
-        self.read += 1;
-        let (_, place) = words.first().cloned().filter(|_| self.read <= MAX_COMMANDS)?;
+        let (_, place) = words.first().cloned().filter(|_| self.affords(&words))?;
         let (is_read, known_servers) = (pipes || output.is_some(), self.servers.len());
         let mut printed = self.run(words, input, background);
-        if is_read && (printed.is_empty() || printed.iter().map(|(text, _)| text.len()).sum::<usize>() > MAX_TEXT) {
+        if is_read && printed.is_empty() {
             printed = vec![(unknown("(…)") + "\n", place)];
         }
         match output {

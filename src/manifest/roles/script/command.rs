@@ -122,7 +122,7 @@ impl Reader<'_> {
                     if !rest.is_empty() {
                         let (script, place) = rest.remove(0);
                         // Of a text in several lines the place is that of its field; the first line of a block stands below it.
-                        let is_block = script.contains('\n') && self.depth == 0;
+                        let is_block = script.contains('\n') && self.guard.is_at_top();
                         let line = if is_block { place.line } else { place.line.saturating_sub(1) };
                         rest.drain(..rest.len().min(1));
                         self.script(&script, &Place { line, ..place }, rest);
@@ -149,7 +149,7 @@ impl Reader<'_> {
             return false;
         }
         let (path, place) = words.remove(0);
-        let parts = self.disk.open(&path);
+        let parts = self.open(&path);
         if parts.is_none() && must_be {
             self.hidden.push((shown(&path), place));
         }

@@ -1,7 +1,10 @@
 //! What the usual commands of start scripts print, and the files that they write.
 
 use super::{CLOSE, OPEN, Parts, Reader, Word, unknown};
-use crate::manifest::Place;
+use crate::manifest::{
+    Place,
+    guard::{Cost, Guard},
+};
 
 /// Whether a command of this name prints what follows from its words, its input and its files.
 pub(super) fn prints(name: &str) -> bool {
@@ -21,17 +24,21 @@ impl Reader<'_> {
                 vec![(format!("replica-priority {}\n", unknown("(…)")), above.clone())]
             }
             "echo" => vec![(echoed(&words), above.clone())],
-            "printf" => vec![(formatted(&words), above.clone())],
+            "printf" => vec![(formatted(&words, &self.guard), above.clone())],
             "cat" if !plain.is_empty() => self.contents(&plain, above),
             "envsubst" => input.into_iter().map(|(text, place)| (self.filled(&text), place)).collect(),
             "sed" => self.edited(&words, input, above),
             "tee" => {
-                plain.iter().for_each(|path| self.disk.write(path, input.clone(), words.contains(&"-a")));
+                for path in plain {
+                    if self.affords(&input) {
+                        self.disk.write(path, input.clone(), words.contains(&"-a"));
+                    }
+                }
                 input
             }
             "cp" | "mv" | "install" => {
                 if let Some((target, sources)) = plain.split_last() {
-                    sources.iter().for_each(|source| self.disk.copy(source, target));
+                    sources.iter().for_each(|source| self.disk.copy(source, target, &self.guard));
                 }
                 Parts::new()
             }
@@ -40,7 +47,7 @@ impl Reader<'_> {
     }
 
     fn contents(&self, paths: &[&str], above: &Place) -> Parts {
-        let content = |path: &&str| self.disk.open(path).unwrap_or_else(|| vec![(unknown(&format!("(cat {path})")) + "\n", above.clone())]);
+        let content = |path: &&str| self.open(path).unwrap_or_else(|| vec![(unknown(&format!("(cat {path})")) + "\n", above.clone())]);
         paths.iter().flat_map(content).collect()
     }
 
@@ -53,11 +60,11 @@ impl Reader<'_> {
         }
         let paths = words.iter().enumerate().filter(|(index, word)| !word.starts_with('-') && !edits.contains(index));
         let paths: Vec<&str> = paths.map(|(_, path)| *path).collect();
+        let guard = self.guard.clone();
         let edit = |parts: Parts| -> Parts {
-            let one = |(text, place): (String, Place)| match edits
-                .iter()
-                .try_fold(text.clone(), |text, edit| replaced(&text, words[*edit]).or_else(|| with_unknown_lines(&text, words[*edit])))
-            {
+            let one = |(text, place): (String, Place)| match edits.iter().try_fold(text.clone(), |text, edit| {
+                replaced(&text, words[*edit], &guard).or_else(|| with_unknown_lines(&text, words[*edit]))
+            }) {
                 Some(edited) => vec![(edited, place)],
                 // Of any other edit only the running container knows what comes of it; the last word of a configuration counts.
                 None => vec![(text, place.clone()), (unknown("(sed …)") + "\n", place)],
@@ -66,7 +73,7 @@ impl Reader<'_> {
         };
         if in_place {
             for path in paths {
-                if let Some(parts) = self.disk.open(path) {
+                if let Some(parts) = self.open(path) {
                     self.disk.write(path, edit(parts), false);
                 }
             }
@@ -112,13 +119,16 @@ fn literal(pattern: &str) -> Option<String> {
 }
 
 /// What `s/text/another/` makes of a text, or `s/[letters]/\\&/g`, which puts backslashes before letters. `None` for all other edits.
-fn replaced(text: &str, edit: &str) -> Option<String> {
-    let [from, to] = substitution(edit)?;
+fn replaced(text: &str, edit: &str, guard: &Guard) -> Option<String> {
+    let [from, to] = substitution(edit).filter(|_| guard.check().is_ok())?;
     if let Some(letters) = from.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|_| to == "\\\\&") {
+        guard.spend(Cost::Text, text.len()).ok()?;
         return Some(text.chars().flat_map(|letter| letters.contains(letter).then_some('\\').into_iter().chain([letter])).collect());
     }
     let from = literal(&from)?;
+    guard.spend(Cost::Text, to.matches('&').count().saturating_mul(from.len())).ok()?;
     let to = to.replace("\\&", "\u{3}").replace('&', &from).replace('\u{3}', "&").replace("\\\\", "\\");
+    guard.spend(Cost::Text, text.matches(&from).count().saturating_mul(to.len())).ok()?;
     Some(text.replace(&from, &to))
 }
 
@@ -154,7 +164,7 @@ fn echoed(words: &[&str]) -> String {
 }
 
 /// What `printf` prints: its format repeatedly until no word is left.
-fn formatted(words: &[&str]) -> String {
+fn formatted(words: &[&str], guard: &Guard) -> String {
     let Some((format, values)) = words.split_first() else { return String::new() };
     let mut values = values.iter();
     let mut printed = String::new();
@@ -168,7 +178,7 @@ fn formatted(words: &[&str]) -> String {
                 _ => printed.push(letter),
             }
         }
-        if values.len() == 0 || values.len() == before {
+        if values.len() == 0 || values.len() == before || guard.spend(Cost::Text, format.len()).is_err() {
             return escaped(&printed);
         }
     }
@@ -191,7 +201,7 @@ mod tests {
     #[case("2d", None)]
     #[case("s/a", None)]
     fn a_plain_replacement_is_read(#[case] edit: &str, #[case] expected: Option<&str>) {
-        assert_eq!(replaced("requirepass @PASSWORD@", edit).as_deref(), expected);
+        assert_eq!(replaced("requirepass @PASSWORD@", edit, &Guard::default()).as_deref(), expected);
     }
 
     #[rstest]
@@ -200,7 +210,7 @@ mod tests {
     #[case("s/^requirepass .*/requirepass x/", "requirepass \u{1}(sed …)\u{2}\nmaxmemory 1gb\n")]
     fn an_edit_of_one_setting_leaves_the_others_known(#[case] edit: &str, #[case] expected: &str) {
         let text = "requirepass ${PW}\nmaxmemory 1gb\n";
-        assert_eq!(replaced(text, edit).or_else(|| with_unknown_lines(text, edit)).as_deref(), Some(expected));
+        assert_eq!(replaced(text, edit, &Guard::default()).or_else(|| with_unknown_lines(text, edit)).as_deref(), Some(expected));
     }
 
     #[rstest]
@@ -209,6 +219,6 @@ mod tests {
     #[case(&["x", "y"], "x")]
     #[case(&[], "")]
     fn a_format_is_repeated_until_no_word_is_left(#[case] words: &[&str], #[case] expected: &str) {
-        assert_eq!(formatted(words), expected);
+        assert_eq!(formatted(words, &Guard::default()), expected);
     }
 }

@@ -7,7 +7,7 @@ use super::{
     },
     fields,
 };
-use crate::manifest::{expand, json::bytes};
+use crate::manifest::{expand_within, guard::Guard, json::bytes};
 use serde_json::Value;
 
 /// Variables in order, later ones replacing earlier.
@@ -59,11 +59,12 @@ pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Enviro
             }
         }
     }
+    let guard = Guard::default();
     for variable in list(container, "/env") {
         let name = text(variable, "/name");
         let value = if variable["valueFrom"].is_null() {
             let known = |name: &str| own.get(name).or_else(|| services.get(name));
-            Some(expand(text(variable, "/value"), &known))
+            Some(expand_within(&guard, text(variable, "/value"), &known).map_err(|refused| format!("the variable {name} {refused}"))?)
         } else {
             referenced(store, pod, container, &variable["valueFrom"])?
         };

@@ -12,7 +12,7 @@ use super::{
     volumes::{self, Volume},
 };
 use crate::{
-    manifest::{Quantity, expand},
+    manifest::{Quantity, expand_within, guard::Guard},
     target::image::Image,
 };
 use serde_json::Value;
@@ -50,11 +50,12 @@ pub(super) fn specification(
     // Only what the manifests give is filled in: `$(HOSTNAME)` and the image's own variables stay as they are written.
     let given = environment::of(store, pod, container)?;
     let hostname = hostname(pod);
-    let words = |field: &str| -> Vec<String> {
+    let guard = Guard::default();
+    let words = |field: &str| -> Result<Vec<String>, String> {
         let list = list(container, &format!("/{field}")).iter().filter_map(Value::as_str);
-        list.map(|word| expand(word, &|name| given.get(name))).collect()
+        list.map(|word| expand_within(&guard, word, &|name| given.get(name)).map_err(|refused| format!("`{field}` {refused}"))).collect()
     };
-    let (command, arguments) = (words("command"), words("args"));
+    let (command, arguments) = (words("command")?, words("args")?);
     let mut command = match (command.is_empty(), arguments.is_empty()) {
         (true, true) => [image.entrypoint.clone(), image.command.clone()].concat(),
         (true, false) => [image.entrypoint.clone(), arguments].concat(),

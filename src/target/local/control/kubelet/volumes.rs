@@ -9,7 +9,7 @@ use super::super::{
     pods,
     store::Store,
 };
-use crate::manifest::expand;
+use crate::manifest::{expand_within, guard::Guard};
 use content::Content;
 pub(super) use content::write as renew;
 use serde_json::Value;
@@ -214,7 +214,7 @@ pub(super) fn mounts(
                     }
                     value
                 };
-                let below = expand(expression, &known);
+                let below = expand_within(&Guard::default(), expression, &known).map_err(|refused| format!("`subPathExpr` {refused}"))?;
                 let missing = missing.into_inner();
                 if !missing.is_empty() {
                     return Err(format!("missing value for {}", missing.into_iter().collect::<Vec<_>>().join(", ")));
