@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::risk;
 use crate::manifest::{
     Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
     applications::is_for_readers,
@@ -22,6 +23,8 @@ pub(super) struct Passed {
     pub(super) workloads: BTreeSet<String>,
     /// How it can harm data that a run does not have.
     pub(super) risks: Vec<String>,
+    /// How it changes the data that Redis starts with. A rollout may miss that: the old manifests may not even start.
+    pub(super) other_data: Vec<String>,
     /// What to do once before its rollout.
     pub(super) preparations: Vec<String>,
 }
@@ -67,6 +70,7 @@ pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
         if !is_allowed {
             return Err(format!("it would change {key}"));
         }
+        passed.other_data.extend(risk::kept_file(&difference));
     }
     for container in before.workloads().flat_map(|workload| workload.containers()) {
         let key = container.workload.object.key();
@@ -91,9 +95,12 @@ pub(super) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
         if let Some(service) = new.service_for_writes(twin).filter(|_| twin.replicates && !redis.replicates) {
             return Err(format!("{service} would send writes to replicas, because it selects the pods of {}", twin.server.id.workload));
         }
-        passed.risks.extend(memory_risk(&old, redis, twin));
+        passed.risks.extend(risk::lower_maxmemory(old.set, redis, twin).into_iter().chain(risk::eviction(redis, twin)));
         let workloads = old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload));
-        passed.risks.extend(workloads.and_then(stale_file_risk));
+        let conversion = workloads.and_then(risk::stale_file);
+        passed.other_data.extend(risk::append_only(redis, twin).filter(|_| conversion.is_none()));
+        passed.other_data.extend(risk::other_data([(old.set, redis), (new.set, twin)]));
+        passed.risks.extend(conversion);
         passed.preparations.extend(workloads.and_then(strategy_patch));
     }
     Ok(passed)
@@ -227,26 +234,6 @@ impl Side<'_> {
 
 fn values<'s>(server: &'s Server, name: &str) -> Vec<&'s Vec<String>> {
     server.config.settings(name).iter().map(|setting| &setting.values).collect()
-}
-
-/// Redis may hold more today than the new `maxmemory` allows.
-fn memory_risk(side: &Side<'_>, old: &Redis, new: &Redis) -> Option<String> {
-    let (maxmemory, most) = (new.maxmemory()??, old.maxmemory().flatten().or_else(|| old.memory_limit(side.set)));
-    most.is_none_or(|most| maxmemory < most).then(|| {
-        format!(
-            "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses writes or evicts keys.",
-            maxmemory >> 20
-        )
-    })
-}
-
-/// A script that creates the first append-only file does not replace an old one, and a run has none.
-fn stale_file_risk((old, new): (&Object, &Object)) -> Option<String> {
-    // A backup sidecar may name the file already.
-    let mentions = |object: &Object| object.json.to_string().matches("appendonly.aof").count();
-    let step = "Back the data up. If appendonly was ever on, as before a rollback, Redis loads the old append-only file: run \
-        `CONFIG SET appendonly yes` before the rollout, and wait for the rewrite.";
-    (mentions(new) > mentions(old)).then(|| step.into())
 }
 
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {

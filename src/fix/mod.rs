@@ -2,6 +2,7 @@
 
 mod guard;
 mod request;
+mod risk;
 mod search;
 mod tree;
 mod trial;

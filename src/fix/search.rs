@@ -298,7 +298,7 @@ impl Search<'_> {
                     guard::judge(&before, &after, &failure.finding.subject).map(|passed| (before, passed))
                 }
             };
-            let (before, Passed { workloads, risks, preparations }) = match guarded {
+            let (before, Passed { workloads, risks, other_data, preparations }) = match guarded {
                 Ok(guarded) => guarded,
                 Err(reason) => return Ok(Err(named(reason))),
             };
@@ -316,7 +316,9 @@ impl Search<'_> {
             if let Some(objection) = objection {
                 return Ok(Err(named(objection)));
             }
-            let steps = risks.into_iter().chain(rollout?.of_workloads(&workloads).migration(&failure.finding));
+            // A rollout that lost data has the more exact steps.
+            let observed = rollout?.of_workloads(&workloads).migration(&failure.finding);
+            let steps = risks.into_iter().chain(if observed.is_empty() { other_data } else { observed });
             steps.for_each(|step| push_new(&mut tested.migration, step));
             preparations.into_iter().for_each(|step| push_new(&mut tested.preparations, step));
             tested.trials.push((reader, after?));

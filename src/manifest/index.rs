@@ -24,8 +24,6 @@ pub(crate) struct Index<'s> {
     workloads: HashMap<Label<'s>, Vec<Workload<'s>>>,
     /// By workload.
     selectors: HashMap<Key<'s>, Vec<&'s Object>>,
-    /// By namespace.
-    idle_claims: HashMap<&'s str, &'s Object>,
 }
 
 fn key(object: &Object) -> Key<'_> {
@@ -34,9 +32,8 @@ fn key(object: &Object) -> Key<'_> {
 
 impl<'s> Index<'s> {
     pub(crate) fn of(all: &'s ManifestSet) -> Self {
-        let idle_claims = all.idle_claims().into_values().rev().map(|claim| (claim.namespace(), claim)).collect();
         let (positions, kinds, workloads, selectors) = Default::default();
-        let mut index = Self { all, positions, kinds, workloads, selectors, idle_claims };
+        let mut index = Self { all, positions, kinds, workloads, selectors };
         for (position, object) in all.objects.iter().enumerate() {
             let key @ (kind, namespace, _) = key(object);
             index.positions.entry(key).or_insert(position);
@@ -77,11 +74,6 @@ impl<'s> Index<'s> {
 
     pub(crate) fn of_kind<'i>(&'i self, kind: &'i str, namespace: &'i str) -> &'i [&'i Object] {
         self.kinds.get(&(kind, namespace)).map_or(&[], Vec::as_slice)
-    }
-
-    /// The first claim of a namespace that no workload mounts.
-    pub(crate) fn idle_claim(&self, namespace: &str) -> Option<&'s Object> {
-        self.idle_claims.get(namespace).copied()
     }
 
     /// The workloads that a Service, budget or policy may select: those with the rarest label that it asks for.

@@ -135,11 +135,4 @@ impl<'a> Facts<'a> {
         lines.retain(|(line, _)| !line.starts_with('#'));
         lines
     }
-
-    /// Names a claim that nothing mounts, which was most likely meant for the data. Empty if there is none.
-    pub(super) fn unused_claim(&self, server: &Server) -> String {
-        self.set.idle_claim(&server.id.workload.namespace).map_or_else(String::new, |claim| {
-            format!("; claim {} is mounted by nothing ({}:{})", claim.name(), claim.place.file.display(), claim.place.line)
-        })
-    }
 }

@@ -2,6 +2,7 @@
 
 mod causes;
 mod checks;
+mod claims;
 mod connections;
 mod consequences;
 mod context;

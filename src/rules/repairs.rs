@@ -85,16 +85,16 @@ impl Facts<'_> {
         json!({"metadata": {"name": name}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
     }
 
-    /// A volume of this name on a claim that nothing mounts, or else on a new claim, with the edits that the claim needs.
+    /// A volume of this name on the claim that is meant for this Redis, or else on a new claim, with the edits that the claim needs.
     pub(super) fn claim_volume(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
         let object = self.object()?;
         let volume = |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
         // A rolling update would start a second Redis on the claim.
         let mut edits: Vec<Edit> = self.recreate().into_iter().chain(self.fs_group()).collect();
-        if let Some(idle) = self.set.idle_claim(object.namespace()) {
+        if let Some(idle) = self.meant_claim(&self.redis.server) {
             return Some((volume(idle.name()), edits));
         }
-        let claim = format!("{}-data", object.name());
+        let claim = self.free_claim_name()?;
         let mut new = Self::new_claim(&claim);
         if object.places.contains_key("/metadata/namespace") {
             new["metadata"]["namespace"] = object.namespace().into();

@@ -84,5 +84,9 @@ pub(crate) fn repair_yaml(error: &ManifestError) -> Option<(Edit, Option<&'stati
     let mut lines = text.lines().take(usize::try_from(place.line).ok()?).collect::<Vec<_>>().into_iter().rev();
     let (line, above) = (lines.next()?, lines.find(|line| !line.trim().is_empty())?);
     let width = above.len() - above.trim_start_matches([' ', '-']).len() + if above.trim_end().ends_with(':') { 2 } else { 0 };
-    Some((Edit::replace(place, "", &line[..line.len() - line.trim_start().len()], " ".repeat(width)), None))
+    let is_about_data = ["append", "dir", "dbfilename", "mount", "volume", "claim", "subpath", "/data"]
+        .iter()
+        .any(|word| line.to_lowercase().contains(word));
+    let risk = "This line may decide which file Redis loads. Back the data up, and compare the line with what is deployed.";
+    Some((Edit::replace(place, "", &line[..line.len() - line.trim_start().len()], " ".repeat(width)), is_about_data.then_some(risk)))
 }

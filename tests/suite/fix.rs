@@ -69,6 +69,14 @@ fn faults_behind_one_another_are_fixed_and_nothing_else_changes() {
 }
 
 #[test]
+fn a_typing_error_that_decides_which_file_is_loaded_is_not_written() {
+    let misspelt = REDIS.replace("--appendonly", "--apendonly");
+    let folder = folder(&misspelt);
+    let (exit, text, _) = run(folder.path(), "fix redis.yaml --event container-killed --write");
+    assert!(exit == 1 && text.contains("snapshot") && read(&folder) == misspelt, "{text}");
+}
+
+#[test]
 fn a_fix_that_endangers_existing_data_is_shown_but_not_written() {
     let snapshots = REDIS.replace("'yes'", "'no'");
     let (folder, fix) = (folder(&snapshots), "fix redis.yaml --event container-killed --require container-killed");
@@ -287,7 +295,7 @@ fn changes_that_were_tried_with_few_events_end_with_the_results_of_all() {
     let other =
         one.replace("name: redis}", "name: other}").replace("app: redis", "app: other").replace("claimName: data", "claimName: other");
     let folder = folder(&format!("{one}---\n{other}"));
-    let (exit, fixed) = report(folder.path(), "fix . --event container-killed,pod-deleted,rollout --write");
+    let (exit, fixed) = report(folder.path(), "fix . --event container-killed,pod-deleted,rollout --write --unsafe");
     let results = fixed["after"]["survival"].as_array().into_iter().flatten().filter_map(|redis| redis["results"].as_object()).flatten();
     let kept = results.filter(|(_, result)| result["fate"] == "keeps").count();
     assert_eq!((exit, kept, read(&folder).contains("--apendonly")), (0, 6, false), "{fixed:#}");

@@ -97,7 +97,7 @@ proptest! {
         changes in subsequence(harmless(), 0..=7),
         (harm, reason) in prop::sample::select(harmful()),
     ) {
-        prop_assert_eq!(judged(changes.clone()).map(|passed| passed.risks), Ok(Vec::new()));
+        prop_assert_eq!(judged(changes.clone()).map(|passed| [passed.risks, passed.other_data].concat()), Ok(Vec::new()));
         let dropped = judged(changes.into_iter().chain([harm])).err().unwrap_or_default();
         prop_assert!(dropped.contains(reason), "{}", dropped);
     }
@@ -151,4 +151,46 @@ fn sentinels_are_repaired_unless_they_watch_a_cluster(#[values("yes", "no")] clu
     let set = ManifestSet::parse(&yaml, "a.yaml").expect("a set");
     let reason = judge(&set, &set, "StatefulSet default/sentinel").err();
     assert_eq!(reason.map(|reason| reason.contains("watch StatefulSet default/redis, a Cluster")), (cluster == "yes").then_some(true));
+}
+
+#[rstest::rstest]
+#[case("apendonly yes", "appendonly yes", "ignores a snapshot")]
+#[case("appendonly yes # on", "appendonly yes", "ignores a snapshot")]
+#[case("\u{feff}appendonly yes", "appendonly yes", "ignores a snapshot")]
+#[case("dbfilname a.rdb", "dbfilename a.rdb", "dbfilename")]
+#[case("apendfilename a.aof", "appendfilename a.aof", "appendfilename")]
+#[case("appenddirname a # b", "appenddirname a", "appenddirname")]
+#[case("dir /data/a # b", "dir /data/a", "to dir")]
+#[case("replicof a 1", "replicaof a 1", "replicaof")]
+#[case("databses 1", "databases 1", "databases")]
+#[case("maxmemory 1mb # b", "maxmemory 1mb", "below 1 MiB")]
+#[case("maxmemory-polcy allkeys-lru", "maxmemory-policy allkeys-lru", "deletes keys")]
+#[case("dbfilname dump.rdb", "dbfilename dump.rdb", "")]
+#[case("loglevl notice", "loglevel notice", "")]
+fn a_setting_that_comes_into_force_may_harm_earlier_data(#[case] before: &str, #[case] after: &str, #[case] expected: &str) {
+    let [before, after] = [before, after].map(|config| {
+        let mut set = ManifestSet::parse(SET, "a.yaml").expect("a set");
+        set.objects[2].json["data"]["redis.conf"] = config.into();
+        set
+    });
+    let passed = judge(&before, &after, "Pod default/other").expect("it passes");
+    let steps = [passed.risks, passed.other_data].concat().concat();
+    assert!(steps.contains(expected) && steps.is_empty() == expected.is_empty(), "{steps}");
+}
+
+#[rstest::rstest]
+#[case("REDIS/volumeMounts/0/subPath", "redis")]
+#[case("REDIS/workingDir", "/data/redis")]
+#[case("/spec/template/spec/volumes/0/persistentVolumeClaim/claimName", "other")]
+fn another_directory_has_other_data(#[case] at: &'static str, #[case] value: &str) {
+    assert!(judged([(0, at, value.into())]).expect("it passes").other_data.concat().contains("the data directory"));
+}
+
+#[test]
+fn a_file_that_is_no_longer_removed_is_other_data() {
+    let [before, after] = ["rm /data/dump.rdb", "true"].map(|script| {
+        let init = format!("initContainers: [{{name: tidy, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:");
+        ManifestSet::parse(&SET.replacen("containers:", &init, 1), "a.yaml").expect("a set")
+    });
+    assert!(judge(&before, &after, SUBJECT).expect("it passes").other_data.concat().contains("removed until now"));
 }

@@ -81,14 +81,9 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(edits)
 }
 
-/// The pointer to the path at which the container mounts a claim for writing.
+/// The pointer to the path at which the container mounts a claim that is meant for the data.
 fn claim_mount(facts: &Facts<'_>) -> Option<String> {
     let container = facts.container(&facts.redis.server)?;
-    let is_claim = |name: &str| {
-        container.workload.claim_template(name).is_some()
-            || container.workload.volume(name).is_some_and(|(_, volume)| volume["persistentVolumeClaim"].is_object())
-    };
-    let (pointer, _) =
-        container.items("volumeMounts").find(|(_, mount)| mount["readOnly"] != true && mount["name"].as_str().is_some_and(is_claim))?;
+    let (pointer, _) = container.items("volumeMounts").find(|(_, mount)| facts.is_mount_for_data(mount))?;
     Some(format!("{pointer}/mountPath"))
 }

@@ -103,7 +103,7 @@ fn a_limit_of_an_overlay_holds_for_the_one_that_runs_in_its_place() {
 fn fix_changes_a_base_once_for_all_its_overlays() {
     let repository = overlays();
     repository.write(&[("k/base/redis.yaml", &REDIS.replace("--appendonly", "--apendonly"))]);
-    repository.run("fix --event container-killed --write").is(0, &["Wrote 1 file", "in ./k/a: before", "in ./k/c: before"]);
+    repository.run("fix --event container-killed --write --unsafe").is(0, &["Wrote 1 file", "in ./k/a: before", "in ./k/c: before"]);
     repository.shell("grep -q -- --appendonly k/base/redis.yaml").passes();
 }
 
