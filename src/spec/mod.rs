@@ -1,6 +1,7 @@
 //! Reads features into documents, guarantees and scenarios, and checks their form; it runs nothing.
 
 mod conditions;
+mod files;
 mod system;
 mod tags;
 
@@ -117,6 +118,10 @@ impl Document {
             let problem = format!("the scenario {:?} stands outside a Rule; put it under the guarantee that it proves", stray.name);
             return Err(SpecError::Form { place: place(stray.position), problem });
         }
+        if feature.rules.is_empty() {
+            let problem = "this feature has no Rule, so nothing of it would run; add one, or remove the file".into();
+            return Err(SpecError::Form { place: place(feature.position), problem });
+        }
         let mut guarantees: Vec<Guarantee> = Vec::new();
         for rule in &feature.rules {
             let ids: Vec<&String> = rule.tags.iter().filter(|tag| is_id(tag)).collect();
@@ -167,7 +172,7 @@ impl Document {
         Ok(Self { name: feature.name, path: file, guarantees })
     }
 
-    /// Reads every feature of a folder, in the order of their names.
+    /// Reads every feature of a folder and its subfolders, in the order of their paths.
     ///
     /// # Errors
     /// As [`Document::read`]; a folder without a feature is an error too.
@@ -175,14 +180,7 @@ impl Document {
         if path.is_file() {
             return Ok(vec![Self::read(path)?]);
         }
-        let unreadable = |cause| SpecError::Unreadable { path: path.into(), cause };
-        let mut files: Vec<PathBuf> = std::fs::read_dir(path)
-            .map_err(unreadable)?
-            .map(|entry| entry.map(|entry| entry.path()))
-            .collect::<Result<_, _>>()
-            .map_err(unreadable)?;
-        files.retain(|file| file.extension().is_some_and(|extension| extension == "feature"));
-        files.sort();
+        let files = files::below(path)?;
         if files.is_empty() {
             return Err(SpecError::Empty(path.into()));
         }
@@ -240,6 +238,7 @@ mod tests {
     }
 
     #[rstest::rstest]
+    #[case("Feature: F\n", "no Rule")]
     #[case("Feature: F\n  Scenario: s\n    Given x\n", "outside a Rule")]
     #[case("Feature: F\n  Rule: R\n    Scenario: s\n      Given x\n", "exactly one id")]
     #[case("Feature: F\n  @A-1 @A-2\n  Rule: R\n    Scenario: s\n      Given x\n", "it has 2")]
