@@ -8,7 +8,6 @@ kind:
   timeout: 90 minutes
   interruptible: true
   variables:
-    KIND: v0.33.0
     CARGO_HOME: $CI_PROJECT_DIR/.cargo-home
   cache:
     key:
@@ -18,11 +17,7 @@ kind:
       - .cargo-home/registry
       - target
   before_script:
-    - apt-get update -q
-    - apt-get install -qq -y --no-install-recommends curl docker.io iptables
     - ci/bootstrap --all
-    - curl -fsSL --retry 3 -o /usr/local/bin/kind "https://kind.sigs.k8s.io/dl/$KIND/kind-linux-$(dpkg --print-architecture)"
-    - chmod 755 /usr/local/bin/kind
     # A control group may hold processes or other groups, not both: the job's go into one of their own.
     - |
       if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
