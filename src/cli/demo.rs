@@ -9,14 +9,16 @@ use super::{
 };
 use crate::{
     case::Case,
-    report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, show},
+    report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
     run::Keeping,
+    target::image::{WITHOUT, is_without_registries},
     verdict::{Exit, ScenarioResult},
     wait::{at_most, pause},
 };
 use anyhow::Context as _;
 use clap::Args;
 use std::{
+    env,
     fs::{self, File},
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
@@ -37,11 +39,10 @@ const READING: u16 = 5;
 const TOUR: [(&str, &str, &str); 5] = [
     ("mcp", "MCP-P5", "Data on a PersistentVolumeClaim survives a restart"),
     ("mcp", "MCP-P6", "Without a claim it is lost, although the append-only file is on"),
-    ("mcp", "MCP-R2", "A restarted server reloads its tenants from Redis"),
+    ("mcp", "MCP-R2", "An MCP server (it offers tools to AI assistants) reloads its tenants from Redis"),
     ("agentsmith", "BUS-4", "A message bus without persistence loses its streams"),
     ("aikernel", "HA-4", "Sentinel fails over to a replica"),
 ];
-const NEXT_COMMAND: &str = "Test your own manifests:\n  redis-conformance verify path/to/your/repository";
 
 /// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who do not read YAML.
 #[derive(Debug, Args)]
@@ -95,6 +96,13 @@ impl Reader {
     }
 }
 
+/// This program's name if the PATH leads to it, otherwise its path.
+fn program() -> String {
+    let name = env!("CARGO_PKG_NAME");
+    let installed = env::split_paths(&env::var_os("PATH").unwrap_or_default()).find_map(|folder| folder.join(name).canonicalize().ok());
+    env::current_exe().ok().filter(|own| Some(own) != installed.as_ref()).map_or_else(|| name.to_owned(), |own| own.display().to_string())
+}
+
 impl Demo {
     pub(super) fn what(&self) -> What {
         let mut systems = TOUR.map(|(system, ..)| system.to_owned()).to_vec();
@@ -146,7 +154,7 @@ impl Demo {
         let mut remarks: Vec<String> = session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))).collect();
         remarks.push(format!("{}. {page}", first_large(&run.exit().reason)));
         if self.tour {
-            remarks = vec![remarks.join("\n"), NEXT_COMMAND.to_owned()];
+            remarks = vec![remarks.join("\n"), self.next_commands()];
         }
         for remark in remarks {
             session.emit(Event::Remark(remark));
@@ -154,6 +162,19 @@ impl Demo {
         session.finish();
         let recorded = kept.recv().context("the recording is lost").map_err(Problem::from).and_then(|recording| self.keep(&recording));
         session.close().and(written.map(drop)).and(recorded).map(|()| run.exit().exit)
+    }
+
+    /// The last command needs nothing that the tour did not need.
+    fn next_commands(&self) -> String {
+        let (program, [.., (system, id, _)]) = (program(), TOUR);
+        let place = self.what.place.chosen_by();
+        let command = |words: &[&str]| shell_words([program.as_str()].iter().chain(words).copied().chain(place.iter().map(String::as_str)));
+        let (verify, demo) = (command(&["verify", "."]), command(&["demo", system, "--guarantee", id]));
+        // `cargo run` sets it in a checkout, and the user's shell does not.
+        let variable = if is_without_registries() { format!("{WITHOUT}=1 ") } else { String::new() };
+        format!(
+            "Test your own manifests, in the root of their repository:\n  {verify}\nWatch the failover step by step:\n  {variable}{demo}"
+        )
     }
 
     fn run_tour(session: &mut Session) -> Result<Vec<ScenarioResult>, Problem> {

@@ -1,6 +1,7 @@
 //! What works on this machine, what each thing is for, and how to get the rest.
 
 mod checks;
+mod commands;
 
 use super::{Arguments, Problem, output::print};
 use crate::{
@@ -62,6 +63,7 @@ fn render(found: &[(&Need, Found)], style: &Style) -> String {
             let _ = writeln!(out, "  {:width$}  {}", "", style.paint(Paint::Quiet, format!("get it: {}", need.remedy)));
         }
     }
+    let _ = write!(out, "\n{}", commands::render(found, style));
     let _ = match missing {
         0 => writeln!(out, "\n{}", style.paint(Paint::Good, "verify can run here")),
         1 => writeln!(out, "\n{}", style.paint(Paint::Bad, "verify cannot run here: 1 requirement is missing")),
@@ -95,9 +97,8 @@ mod tests {
 – newuidmap     not found in PATH
                 for: standing in for Redis
                 get it: apt-get install it
-
-verify cannot run here: 1 requirement is missing
 ";
-        assert_eq!(text, expected);
+        let commands = commands::render(&found, &Style::PLAIN);
+        assert_eq!(text, format!("{expected}\n{commands}\nverify cannot run here: 1 requirement is missing\n"));
     }
 }

@@ -45,8 +45,8 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 pub use style::{ColorWhen, Style};
 pub(crate) use style::{Paint, first_large, inert};
-pub(crate) use terminal::command_line;
 pub use terminal::nearby;
+pub(crate) use terminal::{command_line, shell_words};
 pub(crate) use tour::Tour;
 
 /// A finished run with all that a report says of it.

@@ -289,9 +289,14 @@ fn again(run: &Run, scenario: &ScenarioResult) -> String {
 
 /// This program with these arguments, quoted for a shell.
 pub(crate) fn command_line<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
+    format!("redis-conformance {}", shell_words(arguments))
+}
+
+/// The words, quoted for a shell.
+pub(crate) fn shell_words<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
     // Only a word with a NUL byte cannot be quoted, and no command line has one.
     let quoted: Vec<_> = arguments.map(|word| shlex::try_quote(word).unwrap_or(word.into())).collect();
-    format!("redis-conformance {}", quoted.join(" "))
+    quoted.join(" ")
 }
 
 /// How many of a scenario's repetitions ended in the same way, where there are several.

@@ -2,6 +2,7 @@
 
 use crate::{
     case::{Case, DEPLOYS, METRICS},
+    target::Capability,
     verdict::{Outcome, ScenarioResult, step_and_message, without_names},
 };
 use cucumber::gherkin::StepType;
@@ -12,6 +13,7 @@ const BASE: [&str; 3] = ["Redis runs", "Redis runs from the manifests", "the man
 /// Marks the results that are blocked. Each result belongs to the case with the same index.
 pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
     lift_doubts(cases, results);
+    require_exporters(cases, results);
     let failed =
         || cases.iter().zip(results.iter()).enumerate().filter(|(_, (_, result))| matches!(result.outcome, Outcome::Failed { .. }));
     let is_blocked = |case: &Case, result: &ScenarioResult| {
@@ -30,6 +32,17 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
     let blocked: Vec<usize> = failed().filter(|(_, (case, result))| is_blocked(case, result)).map(|(index, _)| index).collect();
     for index in blocked {
         results[index].block();
+    }
+}
+
+/// A guarantee about metrics does not hold, even in part, if its exporter never ran.
+fn require_exporters(cases: &[Case], results: &mut [ScenarioResult]) {
+    for (index, _) in cases.iter().enumerate().filter(|(_, case)| case.is_tagged(METRICS) && case.mutant.is_none()) {
+        let ScenarioResult { system, guarantee, outcome, .. } = results[index].clone();
+        if matches!(outcome, Outcome::Unsupported { capability: Capability::Program(_), .. }) {
+            let same = results.iter_mut().filter(|result| result.system == system && result.guarantee == guarantee);
+            same.filter(|result| result.outcome == Outcome::Passed).for_each(|result| result.outcome = outcome.clone());
+        }
     }
 }
 

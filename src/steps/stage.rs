@@ -108,6 +108,11 @@ impl Stage {
         }
     }
 
+    /// The limit of this machine that a container ran into.
+    pub(in crate::steps) async fn limit_hit(&self) -> Option<Failure> {
+        self.unrecorded.as_ref()?.limit_hit().await.map(Failure::from)
+    }
+
     /// Gathers what the target knows.
     pub(in crate::steps) async fn gather(&self) {
         if let Some(target) = &self.target {

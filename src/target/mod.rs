@@ -6,8 +6,10 @@ mod capability;
 mod capacity;
 #[cfg(feature = "docker")]
 pub mod docker;
+mod exporters;
 #[cfg(test)]
 pub(crate) mod fake;
+pub(crate) mod id_ranges;
 pub mod image;
 #[cfg(feature = "kube")]
 pub mod kube;
@@ -351,6 +353,11 @@ pub trait Target: Send + Sync {
             reason: "its storage makes directories that everybody may write".into(),
         }
         .into())
+    }
+
+    /// What a container tried and this machine refused, although a cluster would allow it. The scenario then proves nothing.
+    async fn limit_hit(&self) -> Option<Unsupported> {
+        None
     }
 
     /// The volumes that an image declares; `None` if the image itself is not at hand.

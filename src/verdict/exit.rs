@@ -125,6 +125,12 @@ impl Verdict {
         if counts.holds == 0 {
             return Ending::new(Exit::Undecided, format!("nothing could be proven: {}", self.named(Standing::NotProven)));
         }
+        // Only the checks of the manifests have run, which is too little to pass.
+        let lacks_users =
+            |outcome: &Outcome| matches!(outcome, Outcome::Unsupported { capability: crate::target::Capability::RunAsUser, .. });
+        if self.scenarios.iter().any(|scenario| lacks_users(&scenario.outcome)) {
+            return Ending::new(Exit::Undecided, format!("pods cannot run as the users that they need here; not proven: {}", self.gaps()));
+        }
         let verb = if counts.holds == 1 { "holds" } else { "hold" };
         if counts.gaps() == 0 {
             let all = if counts.holds == 1 { "the one guarantee".into() } else { format!("all {} guarantees", counts.holds) };

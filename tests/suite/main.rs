@@ -11,6 +11,7 @@ mod cli_exit_codes;
 mod cli_reports;
 mod compose;
 mod features_bind;
+mod first_run;
 mod fix;
 mod gate;
 mod images;

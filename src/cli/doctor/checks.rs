@@ -4,15 +4,25 @@ use super::{super::Arguments, Need, Required};
 use crate::{
     evidence::free_mebibytes,
     image::Store,
-    target::image::{Programs, cache, is_without_registries},
+    remedy,
+    target::{
+        id_ranges,
+        image::{Programs, cache, is_without_registries},
+    },
+    wait::at_most,
 };
 use nix::unistd::geteuid;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
     thread::available_parallelism,
+    time::Duration,
 };
+use tokio::{process::Command, runtime::Builder};
+
+/// A Docker daemon may accept a connection and never answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of a check.
 pub(in crate::cli) enum Found {
@@ -22,7 +32,7 @@ pub(in crate::cli) enum Found {
     No(String),
 }
 
-/// Everything that `doctor` checks, required things first.
+/// Everything that `doctor` checks.
 pub(super) const NEEDS: &[Need] = &[
     Need {
         name: "images",
@@ -52,11 +62,53 @@ pub(super) const NEEDS: &[Need] = &[
         detect: |_| program("redis-cli", &["--version"], |words| words.split_whitespace().nth(1).map(Into::into)),
     },
     Need {
-        name: "kustomize",
-        purpose: "renders kustomizations as kubectl apply -k does",
-        required: Required::Yes,
-        remedy: "kubectl 1.27 or later, https://kubernetes.io/docs/tasks/tools/; in a checkout: ci/bootstrap",
+        name: "kubectl",
+        purpose: "renders kustomizations; kustomize 4.5 or later does that too",
+        required: Required::No,
+        remedy: remedy::KUBECTL,
         detect: |_| kustomize(),
+    },
+    Need {
+        name: "helm",
+        purpose: "renders Helm charts and releases",
+        required: Required::No,
+        remedy: remedy::HELM,
+        detect: |_| program("helm", &["version", "--short"], |words| Some(words.into())),
+    },
+    Need {
+        name: "git",
+        purpose: "gate reads the base version with it",
+        required: Required::No,
+        remedy: "apt-get install git",
+        detect: |_| program("git", &["--version"], |words| after(words, "version")),
+    },
+    Need {
+        name: "docker",
+        purpose: "builds and loads images for the targets docker, kind and k3d",
+        required: Required::No,
+        remedy: remedy::DOCKER,
+        detect: |_| program("docker", &["--version"], |words| after(&words.replace(',', ""), "version")),
+    },
+    Need {
+        name: "docker daemon",
+        purpose: "runs the containers of those targets",
+        required: Required::No,
+        remedy: remedy::START_DOCKER,
+        detect: |_| program("docker", &["version", "--format", "{{.Server.Version}}"], |words| Some(words.into())),
+    },
+    Need {
+        name: "kind",
+        purpose: "creates the cluster for --target kind",
+        required: Required::No,
+        remedy: remedy::KIND,
+        detect: |_| program("kind", &["version"], |words| after(words, "kind")),
+    },
+    Need {
+        name: "k3d",
+        purpose: "creates the cluster for --target k3d",
+        required: Required::No,
+        remedy: remedy::K3D,
+        detect: |_| program("k3d", &["version"], |words| after(words, "version")),
     },
     Need {
         name: "nft",
@@ -73,10 +125,10 @@ pub(super) const NEEDS: &[Need] = &[
         detect: |_| namespaces(),
     },
     Need {
-        name: "many uids",
+        name: "uid range",
         purpose: "processes run under the uid that the manifest asks for (capability run-as-user)",
         required: Required::No,
-        remedy: "apt-get install uidmap && usermod --add-subuids 100000-165535 --add-subgids 100000-165535 USER; in a checkout: ci/bootstrap",
+        remedy: "the command above; in a checkout: ci/bootstrap",
         detect: |_| uids(),
     },
     Need {
@@ -185,12 +237,14 @@ fn output_of(name: &str, arguments: &[&str]) -> Result<(PathBuf, String), String
     let elsewhere =
         || ["/usr/sbin", "/sbin", "/usr/local/sbin"].into_iter().map(|folder| Path::new(folder).join(name)).find(|path| path.is_file());
     let path = which::which(name).ok().or_else(elsewhere).ok_or_else(|| format!("{name} is not in PATH"))?;
-    let output = Command::new(&path)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    let run = async { Command::new(&path).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output().await };
+    let output = runtime
+        .block_on(at_most(TIMEOUT, name, run))
+        .ok_or_else(|| format!("{} does not answer within {} s", path.display(), TIMEOUT.as_secs()))?
         .map_err(|error| format!("{} does not start: {error}", path.display()))?;
-    let words = String::from_utf8_lossy(if output.stdout.is_empty() { &output.stderr } else { &output.stdout }).trim().to_owned();
+    let words =
+        String::from_utf8_lossy(if output.stdout.trim_ascii().is_empty() { &output.stderr } else { &output.stdout }).trim().to_owned();
     if output.status.success() { Ok((path, words)) } else { Err(format!("{} fails: {words}", path.display())) }
 }
 
@@ -234,19 +288,7 @@ fn uids() -> Found {
     if geteuid().is_root() {
         return Found::Yes("root".into());
     }
-    let missing: Vec<&str> = ["newuidmap", "newgidmap"].into_iter().filter(|name| which::which(name).is_err()).collect();
-    if !missing.is_empty() {
-        return Found::No(format!("{} is not in PATH", missing.join(" and ")));
-    }
-    let uid = geteuid().to_string();
-    let name = nix::unistd::User::from_uid(geteuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
-    for file in ["/etc/subuid", "/etc/subgid"] {
-        let lines = fs::read_to_string(file).unwrap_or_default();
-        if !lines.lines().any(|line| line.split(':').next().is_some_and(|owner| owner == name || owner == uid)) {
-            return Found::No(format!("{file} has no line for {name}"));
-        }
-    }
-    Found::Yes("newuidmap, with a range in /etc/subuid".into())
+    id_ranges::find().map_or_else(Found::No, |[(start, count), _]| Found::Yes(format!("{count} ids from {start}")))
 }
 
 /// Makes and removes a group, as a run would.

@@ -28,7 +28,7 @@ pub(super) fn knows(repository: &str) -> bool {
 
 /// Runs Helm, and returns its output or its error.
 pub(super) async fn helm(arguments: &[OsString]) -> Result<String, String> {
-    let helm = which::which("helm").map_err(|_| "`helm` is not on the PATH: install it".to_owned())?;
+    let helm = which::which("helm").map_err(|_| format!("`helm` is not on the PATH: install it with {}", crate::remedy::HELM))?;
     Ok(program::run(&helm, arguments).await.map_err(|error| error.to_string())??.text)
 }
 

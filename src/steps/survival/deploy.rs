@@ -37,7 +37,7 @@ impl World {
         let deployed = self.deploy(objects).await;
         if let Some(mut lead) = lead {
             // Each of these changes the result after this step.
-            let is_final = self.stage.doubt.is_none() && self.stage.refused.is_empty();
+            let is_final = self.stage.doubt.is_none() && self.stage.refused.is_empty() && self.stage.limit_hit().await.is_none();
             *lead = match (&deployed, &self.engine.result) {
                 (Err(failure), Some(row)) if failure.is_violation() && is_final => {
                     FirstStart::Failed(Box::new(row.clone()), failure.to_string(), failure.places().to_vec())

@@ -137,6 +137,13 @@ impl World {
         verdict
     }
 
+    /// Discards the result if a container ran into a limit of this machine, and returns that limit.
+    pub(crate) async fn discard_if_limited(&mut self) -> Option<Failure> {
+        let limit = self.stage.limit_hit().await?;
+        self.engine.result = None;
+        Some(limit)
+    }
+
     /// The scenario's row in the table of events; `None` if it is about something else.
     #[must_use]
     pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {

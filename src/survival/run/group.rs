@@ -70,9 +70,11 @@ fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
 }
 
 impl Plan {
-    /// Whether the images of all containers of this workload are available.
+    /// Whether the images of all containers of this workload are available, apart from exporters.
     pub(super) fn can_run(&self, workload: &Object) -> bool {
-        !self.applied.without_program.iter().any(|without| without.owner == workload.key())
+        let key = workload.key();
+        let is_exporter = |name: &str| self.roles.exporters.iter().any(|exporter| exporter.id.workload == key && exporter.id.name == name);
+        self.applied.without_program.iter().all(|without| without.owner != key || is_exporter(&without.container))
     }
 
     /// The image that keeps this container from running here: its own, or that of an init container.

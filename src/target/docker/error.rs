@@ -84,7 +84,13 @@ impl DockerError {
         } else if env::var_os("DOCKER_HOST").is_some() {
             "DOCKER_HOST names this address; correct it, or unset it to use Docker on this machine."
         } else {
-            "Start Docker; `docker info` must work. If it listens elsewhere, name the address in DOCKER_HOST."
+            static START: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+                use crate::remedy::{DOCKER, START_DOCKER};
+                format!(
+                    "Start Docker with {START_DOCKER}. To install it: {DOCKER}. If it listens elsewhere, name the address in DOCKER_HOST."
+                )
+            });
+            START.as_str()
         };
         Self::Unreachable { host, reason: chain.last().unwrap_or(error).to_string(), remedy }
     }

@@ -380,7 +380,7 @@ fn of_valkey(mut image: Image) -> Image {
 }
 
 /// If set, no image comes from a registry or its cache: programs of this machine run in their place.
-const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
+pub(crate) const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
 
 /// Whether all images are those of this machine.
 pub(crate) fn is_without_registries() -> bool {

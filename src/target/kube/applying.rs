@@ -91,6 +91,7 @@ impl Scenario {
         if let Some(workload) = Workload::of(object) {
             leave_out(&mut outgoing.object, &workload, absent);
         }
+        applied.remove_missing_exporters(object, &mut outgoing.object);
         let own = |at: &String| format!("{at}: the namespace in it is written as this scenario's own");
         applied.remarks.extend(outgoing.rewritten.iter().map(own));
         let name = outgoing.object["metadata"]["name"].as_str().unwrap_or_default().to_owned();

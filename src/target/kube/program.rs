@@ -1,6 +1,6 @@
 //! Programs of this machine that clusters need: Docker, kind, k3d.
 
-use crate::wait::at_most;
+use crate::{remedy, wait::at_most};
 use anyhow::{Context as _, bail};
 use std::{
     path::PathBuf,
@@ -24,15 +24,15 @@ impl Program {
     /// Looks for it.
     ///
     /// # Errors
-    /// It is not installed; with the place where it is to be had.
+    /// It is not installed; with the command that installs it.
     pub(super) fn find(name: &str) -> anyhow::Result<Self> {
         let remedy = match name {
-            "docker" => "https://docs.docker.com/engine/install/",
-            "kind" => "https://kind.sigs.k8s.io/docs/user/quick-start/#installation",
-            "k3d" => "https://k3d.io/stable/#installation",
-            _ => "your distribution",
+            "docker" => remedy::DOCKER,
+            "kind" => remedy::KIND,
+            "k3d" => remedy::K3D,
+            _ => "your package manager",
         };
-        let path = which::which(name).with_context(|| format!("{name} is not installed; get it from {remedy}"))?;
+        let path = which::which(name).with_context(|| format!("{name} is not installed; install it with {remedy}"))?;
         Ok(Self { path })
     }
 
@@ -86,6 +86,6 @@ mod tests {
     #[test]
     fn a_program_that_is_not_installed_is_reported_with_where_to_get_it() {
         let error = Program::find("no-such-program-anywhere").expect_err("there is none");
-        assert!(error.to_string().contains("is not installed; get it from"), "{error}");
+        assert!(error.to_string().contains("is not installed; install it with"), "{error}");
     }
 }

@@ -9,6 +9,7 @@ use super::{
     kinds::{self, Handling},
     merge, pods,
     store::Refusal,
+    users,
 };
 use crate::{
     manifest::{Object, is_built_in, kinds::is_cluster_scoped},
@@ -38,7 +39,9 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
     let mut known: Vec<&Object> = objects.iter().filter(|object| kinds::of(&object.json).is_some()).collect();
     known.sort_by_key(|object| (object.kind() != "Namespace", object.kind() != "LimitRange"));
     for object in known {
-        put(cluster, &object.json).map_err(|refusal| refused(object, refusal))?;
+        let mut outgoing = object.json.clone();
+        applied.remove_missing_exporters(object, &mut outgoing);
+        put(cluster, &outgoing).map_err(|refusal| refused(object, refusal))?;
     }
     applied.without_program.sort();
     applied.without_program.dedup();
@@ -52,7 +55,7 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
     let (kind, version) = (object.kind(), object.api_version());
     let refuse = |reason: &str| Err(fields::unsupported(&object.key().to_string(), reason, &object.place));
     let remark = match kinds::of(&object.json) {
-        Some(Handling::Served) => return workload(cluster, object, applied),
+        Some(Handling::Served) => return workload(cluster, all, object, applied),
         Some(Handling::Kept(why)) => why.to_owned(),
         Some(Handling::Judged) => {
             let runs = |template: &Value| {
@@ -79,7 +82,7 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
     Ok(())
 }
 
-fn workload(cluster: &Cluster, object: &Object, applied: &mut Applied) -> Result<(), Unsupported> {
+fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Applied) -> Result<(), Unsupported> {
     let Some(spec) = fields::pod_spec(text(&object.json, "/kind")).and_then(|pointer| object.json.pointer(pointer)) else { return Ok(()) };
     let programs = &cluster.options.programs;
     let runs = |container: &Value| programs.image(text(container, "/image")).is_ok();
@@ -103,9 +106,9 @@ fn workload(cluster: &Cluster, object: &Object, applied: &mut Applied) -> Result
             }
             // Without Redis there is nothing to prove.
             Err(missing) if Programs::is_redis(image) => return Err(missing),
-            Err(_) => {
+            Err(missing) => {
                 let container = text(container, "/name").to_owned();
-                let reason = programs.fetched(image).and_then(Result::err);
+                let reason = programs.fetched(image).and_then(Result::err).or(Programs::is_published(image).then_some(missing.reason));
                 applied.without_program.push(WithoutProgram { owner: object.key(), container, image: image.to_owned(), reason });
             }
         }
@@ -123,7 +126,7 @@ fn workload(cluster: &Cluster, object: &Object, applied: &mut Applied) -> Result
         applied.remarks.push(format!("All containers run as the one user that there is here, the official Redis image's too: {reason}"));
     }
     if let Err(reason) = &facts.run_as_user
-        && let Some(field) = asks_for_user(spec, &runs)
+        && let Some(field) = users::asked_for(object, all, &runs)
     {
         return Err(Unsupported {
             capability: Capability::RunAsUser,
@@ -137,16 +140,6 @@ fn workload(cluster: &Cluster, object: &Object, applied: &mut Applied) -> Result
         }
     }
     Ok(())
-}
-
-/// The field by which something that runs here asks for a user or group; a pod that is not started asks for nothing.
-fn asks_for_user(spec: &Value, runs: &dyn Fn(&Value) -> bool) -> Option<&'static str> {
-    let running: Vec<&Value> =
-        list(spec, "/containers").iter().chain(list(spec, "/initContainers")).filter(|container| runs(container)).collect();
-    let pod = (!running.is_empty()).then_some(spec);
-    ["runAsUser", "runAsGroup", "fsGroup"]
-        .into_iter()
-        .find(|field| pod.iter().chain(&running).any(|context| context["securityContext"][*field].as_i64().is_some_and(|id| id != 0)))
 }
 
 /// Lets one object in.

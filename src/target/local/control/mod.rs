@@ -24,6 +24,7 @@ mod policies;
 mod random;
 mod store;
 mod taint;
+mod users;
 mod verbs;
 
 use crate::target::{Target, TargetError};

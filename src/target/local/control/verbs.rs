@@ -12,6 +12,7 @@ use super::{
     kubelet::{self, Instance},
     merge, pods,
     store::Refusal,
+    users,
 };
 use crate::{
     image::Pull,
@@ -81,6 +82,10 @@ impl Target for LocalTarget {
             Capability::Field(field) => Some(format!("{field} is not supported here")),
         };
         reason.map_or(Ok(()), |reason| Err(Unsupported { capability, reason }.into()))
+    }
+
+    async fn limit_hit(&self) -> Option<Unsupported> {
+        users::refused(self).await
     }
 
     async fn image_volumes(&self, image: &str) -> Option<Vec<std::path::PathBuf>> {

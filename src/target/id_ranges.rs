@@ -1,0 +1,69 @@
+//! The ranges of user and group ids that an ordinary user may give to pods.
+
+use nix::unistd::{Uid, User};
+use std::{fs, io};
+
+/// The programs that map the range of user ids, and that of group ids.
+pub(super) const TOOLS: [&str; 2] = ["newuidmap", "newgidmap"];
+
+/// The start and length of this user's two ranges. The error names the commands that get them.
+pub(crate) fn find() -> Result<[(u32, u32); 2], String> {
+    let uid = Uid::effective();
+    let user = User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
+    let read = |file| match fs::read_to_string(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        text => text.map_err(|error| format!("{file}: {error}")),
+    };
+    let (uids, gids) = (read("/etc/subuid")?, read("/etc/subgid")?);
+    let has_tools = TOOLS.iter().all(|tool| which::which(tool).is_ok());
+    match range(&uids, &user, uid.as_raw()).zip(range(&gids, &user, uid.as_raw())) {
+        Some(ranges) if has_tools => Ok(ranges.into()),
+        Some(_) => Err("newuidmap is not installed; run `sudo apt-get install uidmap`".into()),
+        None => {
+            let (install, uids, gids) = (if has_tools { "" } else { "sudo apt-get install uidmap && " }, unused(&uids), unused(&gids));
+            Err(format!("{user} has no uid range; run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"))
+        }
+    }
+}
+
+/// The owner, start and length of each range.
+fn entries(text: &str) -> impl Iterator<Item = (&str, u32, u32)> {
+    text.lines().filter_map(|line| {
+        let mut fields = line.split(':').map(str::trim);
+        Some((fields.next()?, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
+    })
+}
+
+/// The first range of at least 65,534 ids that the file gives to the user.
+fn range(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
+    entries(text)
+        .find_map(|(owner, start, count)| ((owner == user || owner.parse() == Ok(uid)) && count >= 65_534).then_some((start, count)))
+}
+
+/// A range that overlaps no other user's.
+fn unused(text: &str) -> String {
+    let start = entries(text).map(|(_, start, count)| u64::from(start) + u64::from(count)).fold(100_000, u64::max);
+    format!("{start}-{}", start + 65_535)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    #[test]
+    fn the_suggested_range_belongs_to_no_other_user() {
+        assert_eq!(unused(""), "100000-165535");
+        assert_eq!(unused("bob:165536:65536\nann:100000:65536\n"), "231072-296607");
+    }
+
+    #[rstest]
+    #[case("ann:100000:65536\n", Some((100_000, 65_536)))]
+    #[case("bob:1:65536\n1000:200000:65536\n", Some((200_000, 65_536)))]
+    #[case("ann:100000:10\n", None)]
+    #[case("ann:x:65536\nnonsense\n", None)]
+    #[case("", None)]
+    fn a_range_is_found_by_name_or_number(#[case] text: &str, #[case] expected: Option<(u32, u32)>) {
+        assert_eq!(range(text, "ann", 1000), expected);
+    }
+}
