@@ -1,10 +1,13 @@
 //! Takes secrets out of everything that is written down: as they are, in base64, percent-encoded and escaped for JSON.
 
+#[cfg(test)]
+pub(crate) mod made_up;
 mod names;
 mod ordinary;
 mod passwords;
 mod quoted;
 mod syntax;
+mod value;
 
 use base64::{Engine as _, engine::general_purpose as alphabets};
 use ordinary::Ordinary;
@@ -16,6 +19,7 @@ use std::{
     collections::{BTreeSet, HashSet},
     fmt::Write as _,
     hash::BuildHasher as _,
+    ops::Range,
     sync::{Arc, OnceLock, PoisonError, RwLock},
 };
 
@@ -23,6 +27,10 @@ use std::{
 pub const REDACTED: &str = "[redacted]";
 /// Shorter secrets are found only as whole words, or every text would be full of holes.
 const SHORT: usize = 6;
+/// Longer secrets are files or keys, which no command line quotes.
+const LONG: usize = 256;
+/// What each layer of quoting adds to a value or cuts it at.
+const QUOTING: &[u8] = b"\"'\\$, \t";
 
 /// Knows the secrets of a run; clones share them.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +41,8 @@ pub struct Redactor {
 #[derive(Debug, Default)]
 struct Known {
     secrets: BTreeSet<Vec<u8>>,
+    /// Pieces of passwords, which are found only as whole words.
+    pieces: BTreeSet<Vec<u8>>,
     ordinary: Ordinary,
     /// Hashes of the sets of objects that were searched: most scenarios bring the same ones.
     searched: HashSet<u64>,
@@ -86,6 +96,7 @@ impl Redactor {
         }
         let mut secrets: Vec<Vec<u8>> = search.of_secrets.iter().flat_map(|value| secrets_in(value)).collect();
         for password in search.passwords() {
+            known.pieces.extend(value::pieces(&password.value).map(Vec::from));
             // Kubernetes and Compose read `$$` as one sign.
             secrets.extend([password.value.replace("$$", "$").into(), percent_decoded(&password.value), password.value.into()]);
             known.ordinary.learn_key(password.name);
@@ -104,19 +115,18 @@ impl Redactor {
     /// Bytes without secrets.
     #[must_use]
     pub fn bytes<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
+        hidden(bytes, self.known.read().unwrap_or_else(PoisonError::into_inner).spans(bytes))
+    }
+
+    /// Lines of a source file without secrets. Comments and overridden defaults hold passwords that no object has.
+    pub(crate) fn source(&self, text: &str) -> String {
+        let of_text = Self::default();
+        of_text.object(&text.into());
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        let patterns = known.patterns.get_or_init(|| patterns(&known));
-        let clean = match &patterns.secrets {
-            Some(pattern) => pattern.replace_all(bytes, REDACTED.as_bytes()),
-            None => Cow::Borrowed(bytes),
-        };
-        // Afterwards, for an ordinary word may be the beginning of a secret.
-        let Some(pattern) = &patterns.ordinary else { return clean };
-        let cleaner = match pattern.replace_all(&clean, format!("${{before}}${{user}}{REDACTED}${{host}}").as_bytes()) {
-            Cow::Owned(cleaner) => Some(cleaner),
-            Cow::Borrowed(_) => None,
-        };
-        cleaner.map_or(clean, Cow::Owned)
+        let written = &mut *of_text.known.write().unwrap_or_else(PoisonError::into_inner);
+        written.ordinary.learn_from(&known.ordinary, written.secrets.union(&written.pieces));
+        let bytes = text.as_bytes();
+        String::from_utf8_lossy(&hidden(bytes, [known.spans(bytes), written.spans(bytes)].concat())).into_owned()
     }
 
     /// Text without secrets.
@@ -166,6 +176,35 @@ impl Redactor {
     }
 }
 
+impl Known {
+    /// Where secrets stand. Spans can overlap: one secret may begin inside another.
+    fn spans(&self, bytes: &[u8]) -> Vec<Range<usize>> {
+        let Patterns { secrets, ordinary } = self.patterns.get_or_init(|| patterns(self));
+        let next = |from| secrets.as_ref()?.find_at(bytes, from).map(|found| found.range());
+        let secrets = std::iter::successors(next(0), |span| next(span.end.saturating_sub(LONG).max(span.start + 1)));
+        let words = ordinary.iter().flat_map(|pattern| pattern.captures_iter(bytes));
+        secrets.chain(words.filter_map(|groups| Some(groups.iter().flatten().last()?.range()))).collect()
+    }
+}
+
+/// Replaces each run of overlapping spans.
+fn hidden(bytes: &[u8], mut spans: Vec<Range<usize>>) -> Cow<'_, [u8]> {
+    if spans.is_empty() {
+        return Cow::Borrowed(bytes);
+    }
+    spans.sort_by_key(|span| span.start);
+    let (mut clean, mut end) = (Vec::new(), 0);
+    for span in spans {
+        if span.start >= end {
+            clean.extend_from_slice(&bytes[end..span.start]);
+            clean.extend_from_slice(REDACTED.as_bytes());
+        }
+        end = end.max(span.end);
+    }
+    clean.extend_from_slice(&bytes[end..]);
+    Cow::Owned(clean)
+}
+
 /// Which parts of a Secret's value are secret.
 fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     let Ok(text) = std::str::from_utf8(value) else { return vec![value.to_vec()] };
@@ -198,7 +237,7 @@ fn expression(text: &str) -> regex::Regex {
 /// One pattern for all secrets in all their forms, the longest first so that no tail stays; another one for ordinary words.
 fn patterns(known: &Known) -> Patterns {
     let mut forms: BTreeSet<Vec<u8>> = BTreeSet::new();
-    let mut words: BTreeSet<Vec<u8>> = BTreeSet::new();
+    let mut words: BTreeSet<Vec<u8>> = known.pieces.iter().filter(|piece| !known.ordinary.has(piece)).cloned().collect();
     let (ordinary, secrets): (Vec<_>, Vec<_>) = known.secrets.iter().partition(|secret| known.ordinary.has(secret));
     for secret in secrets {
         if secret.len() < SHORT {
@@ -210,7 +249,7 @@ fn patterns(known: &Known) -> Patterns {
         }
     }
     words.extend(ordinary.iter().map(|word| alphabets::STANDARD.encode(word).into_bytes()));
-    let mut alternatives: Vec<(usize, String)> = forms.iter().map(|form| (form.len(), literal(form))).collect();
+    let mut alternatives: Vec<(usize, String)> = forms.iter().map(|form| (form.len(), however_quoted(form))).collect();
     alternatives.extend(words.iter().map(|word| (word.len(), format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word)))));
     alternatives.sort_by_key(|(length, _)| std::cmp::Reverse(*length));
     let all = alternatives.into_iter().map(|(_, pattern)| pattern).collect::<Vec<_>>().join("|");
@@ -224,7 +263,17 @@ fn patterns(known: &Known) -> Patterns {
 /// Literals always compile; only a size limit can refuse, and then nothing may be shown that was not looked through.
 fn compiled(pattern: &str) -> Regex {
     let built = RegexBuilder::new(pattern).unicode(false).size_limit(usize::MAX).build();
-    built.unwrap_or_else(|_| Regex::new("(?s-u)(?P<before>).+").expect("matches everything"))
+    built.unwrap_or_else(|_| Regex::new("(?s-u).+").expect("matches everything"))
+}
+
+/// A pattern for a secret in which any run of [`QUOTING`] stands for any other: `it''s`, `ca$$h`, `"two" "words"`.
+fn however_quoted(secret: &[u8]) -> String {
+    if secret.len() > LONG {
+        return literal(secret);
+    }
+    let runs: Vec<&[u8]> = secret.chunk_by(|left, right| QUOTING.contains(left) == QUOTING.contains(right)).collect();
+    let is_inner_quoting = |index: usize| index > 0 && index + 1 < runs.len() && QUOTING.contains(&runs[index][0]);
+    (0..runs.len()).map(|index| if is_inner_quoting(index) { format!("[{}]+", literal(QUOTING)) } else { literal(runs[index]) }).collect()
 }
 
 fn literal(bytes: &[u8]) -> String {

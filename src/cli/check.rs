@@ -105,6 +105,7 @@ fn check(deployment: Deployment, config: &Config, predicted: &mut Predicted) -> 
                 scope.spawn(|| redactor.objects(index.relevant(&roles).map(|object| &object.json)));
                 rules::check(&index, &roles, |redis| config.usage(&applications, redis))
             });
+            redactor.objects(&set.compose_inputs());
             releases.teach_secrets(&redactor);
             applications.teach_secrets(&redactor);
             listed.describe_applications(&index, &roles, &applications, config, &redactor);

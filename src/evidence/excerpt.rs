@@ -29,11 +29,7 @@ fn line(lines: &[String], index: usize, redactor: &Redactor) -> Option<String> {
     if document.any(|line| line.contains("Secret") && line.replace([' ', '"', '\''], "").contains("kind:Secret")) {
         return None;
     }
-    let source = redactor.text(&lines[index.saturating_sub(CONTEXT)..=index].join("\n"));
-    // Comments and overridden defaults hold passwords that the run never saw.
-    let unused = Redactor::default();
-    unused.object(&source.as_str().into());
-    unused.text(&source).lines().next_back().map(str::to_owned)
+    redactor.source(&lines[index.saturating_sub(CONTEXT)..=index].join("\n")).lines().next_back().map(str::to_owned)
 }
 
 #[cfg(test)]

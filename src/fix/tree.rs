@@ -76,12 +76,7 @@ impl Tree {
     pub(super) fn diff(&self, new: &Self, here: &Path, redactor: &Redactor) -> String {
         let of_file = |(path, old, new): (&PathBuf, &Vec<u8>, &Vec<u8>)| {
             let name = crate::manifest::relative(here, path).display().to_string();
-            let [old, new] = [old, new].map(|content| {
-                let text = String::from_utf8_lossy(content);
-                // Comments hold passwords too.
-                redactor.object(&text.as_ref().into());
-                redactor.text(&text)
-            });
+            let [old, new] = [old, new].map(|content| redactor.source(&String::from_utf8_lossy(content)));
             TextDiff::from_lines(&old, &new).unified_diff().header(&format!("a/{name}"), &format!("b/{name}")).to_string()
         };
         self.changes(new).map(of_file).collect()
@@ -117,7 +112,25 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Place;
+    use crate::{manifest::Place, redact::made_up};
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config { max_shrink_iters: 0, ..crate::seeded(12) })]
+
+        #[test]
+        fn a_diff_has_no_part_of_a_password(password in made_up::password()) {
+            let commands = made_up::ARGUMENTS.iter().map(|form| format!("command: redis-server {form} --port 1"));
+            let variables = made_up::VARIABLES.iter().flat_map(|form| [format!("- {form}"), form.replacen('=', ": ", 1)]);
+            for form in commands.chain(variables).chain(made_up::LINES.iter().map(|form| (*form).to_owned())) {
+                let [old, new] = ["old", "new"].map(|word| {
+                    let content = format!("{}\nchanged: {word}\n", password.written(&form));
+                    Tree(BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), BTreeSet::new())
+                });
+                let diff = old.diff(&new, Path::new("/"), &Redactor::default());
+                assert!(made_up::leaks(&diff).is_empty() && diff.contains("+changed: new"), "{diff}");
+            }
+        }
+    }
 
     #[test]
     fn no_file_is_written_if_one_has_changed_meanwhile() -> anyhow::Result<()> {

@@ -8,15 +8,19 @@ use std::{collections::BTreeSet, env, path::Path};
 impl ManifestSet {
     /// Makes the passwords of the set known to a redactor.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
-        let sources: BTreeSet<(&Path, bool)> =
-            self.objects.iter().map(|object| (object.place.file.as_path(), object.is_of_compose())).collect();
-        let folders: BTreeSet<&Path> = sources.iter().flat_map(|(file, _)| file.ancestors().skip(1)).collect();
+        let folders: BTreeSet<&Path> = self.objects.iter().flat_map(|object| object.place.file.ancestors().skip(1)).collect();
         let charts = folders.into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
         // A file that cannot be read gave the set no value.
         let values = charts.flat_map(ChartOptions::values_files).filter_map(|file| yaml::embedded(&files::read_text(&file).ok()?));
-        let variables = sources.iter().filter(|(file, is_compose)| *is_compose && file.is_file()).map(|(file, _)| compose_variables(file));
-        let inputs: Vec<Value> = values.chain(variables).collect();
+        let inputs: Vec<Value> = values.chain(self.compose_inputs()).collect();
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
+    }
+
+    /// The Compose files as they are written, with their variables. The objects have only what Compose left of `pa$sword`.
+    pub(crate) fn compose_inputs(&self) -> Vec<Value> {
+        let of_compose = self.objects.iter().filter(|object| object.is_of_compose());
+        let files: BTreeSet<&Path> = of_compose.map(|object| object.place.file.as_path()).collect();
+        files.into_iter().filter(|file| file.is_file()).map(compose_variables).collect()
     }
 }
 

@@ -4,7 +4,7 @@
 //! out only where something before it says what it is: the key under which a Secret holds it, another key for passwords, or an option that
 //! takes a password. Every other secret is taken out wherever it stands.
 
-use super::{names::is_listed, syntax::is_misspelt};
+use super::{names::is_listed, syntax::is_misspelt, value::is_mixed};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -14,6 +14,9 @@ const COMMON: &str = "acknowledged admin always app appendonly auth backup basic
     killed kubernetes local localhost lost master memory minio mymaster mysql node none null pass passed password persistence ping pod port \
     postgres primary prod production queue ready redis replica restart root running save secret sentinel server service slave staging storage \
     test token true user username valkey volume write writes yes";
+
+/// The first folders of usual paths.
+const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run secret secrets srv tls tmp usr var vault";
 
 /// Words that are more than a secret.
 #[derive(Debug, Default)]
@@ -44,28 +47,36 @@ impl Ordinary {
         self.keys.extend(Some(name).filter(|name| !name.is_empty()));
     }
 
-    /// Whether a secret is an ordinary word, a small number or too short to be one.
+    /// Learns which of these secrets are ordinary words for `other`.
+    pub(super) fn learn_from<'s>(&mut self, other: &Self, secrets: impl Iterator<Item = &'s Vec<u8>>) {
+        self.used.extend(secrets.filter(|secret| other.has(secret)).map(|word| String::from_utf8_lossy(word).into_owned()));
+    }
+
+    /// Whether a secret is an ordinary word, a usual path, a small number or too short to be one.
     pub(super) fn has(&self, secret: &[u8]) -> bool {
         let Ok(word) = std::str::from_utf8(secret) else { return false };
         word.len() < 3
             || (word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
             || is_listed(COMMON, &word.to_ascii_lowercase())
+            || word.strip_prefix('/').and_then(|path| path.split('/').next()).is_some_and(|root| is_listed(ROOTS, root) && !is_mixed(word))
             || self.used.contains(word)
             || self.images.iter().any(|image| image.contains(word))
     }
 
-    /// A pattern for the words, given as alternatives, where they are passwords; the named groups stay.
+    /// A pattern for the words, given as alternatives, where they are passwords; each group is one.
     pub(super) fn as_passwords(&self, words: &str) -> String {
         let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
         let name = format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:pass|password|passwd|pwd|secret|token|auth))");
-        let key = format!(r#"{name}[\\"']*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|\bs/{name}/"#);
+        let key = format!(
+            r#"{name}[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
+        );
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;
         let misspelt: String = self.keys.iter().filter(|key| is_misspelt(key)).flat_map(|key| [regex::escape(key), "|".into()]).collect();
         let option = format!(
-            r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:"#
+            r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
         );
-        format!(r"(?i)(?P<before>{key}|{option})(?:{words})\b{{end-half}}|(?P<user>:|://)(?:{words})(?P<host>@)")
+        format!(r"(?i)(?:{key}|{option})({words})\b{{end-half}}|(?::|://)({words})@")
     }
 }
 

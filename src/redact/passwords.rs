@@ -1,9 +1,10 @@
 //! Finds the passwords in objects and in text, and follows variables and files to the place that has the value.
 
 use super::{
-    REDACTED, expression,
-    names::{Confidence, confidence, is_listed},
+    expression,
+    names::{Confidence, confidence},
     syntax::{Candidate, candidates},
+    value::{defaults, is_literal, looks_generated},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
@@ -17,16 +18,9 @@ use std::{
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})")
 });
-/// What stands in the place of a password and is none: a substitution, a placeholder, a pattern, a path, a URL, or the next option.
-static NO_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
-    expression(concat!(
-        r#"^(?:\\?\$+(?:[({]|(?:[A-Z_][0-9A-Z_]*|[0-9])(?:$|[/|"' ]))|`|\{\{|\.\*|[a-z]+://|-a |--[-a-z.]+[ =])"#,
-        r"|^(?:%s|%%.+%%|<[-A-Z_a-z ]+>|<[-a-z]+|(?:\.?/[-.0-9_a-z]+)+/?|--[-a-z.]+|-[a-z]|[12]>.*|[[:punct:]]{0,4}|\*+)$",
-    ))
-});
 /// Logs are long and read often: only lines with one of these are searched.
-static HINT: LazyLock<Regex> = LazyLock::new(|| expression(r"(?i-u)pass|pwd|auth|secret|token|(?:api|access)[-_]?key|user |@| -a "));
-static FILE_OR_ADDRESS: LazyLock<Regex> = LazyLock::new(|| expression(r"[\s:]|\.[a-z]{2,5}(?:$|/)"));
+static HINT: LazyLock<Regex> =
+    LazyLock::new(|| expression(r"(?i-u)pass|pwd|auth|secret|token|(?:api|access)[-_]?key|user |@| -a |[0-9]{3}:[0-9]+:"));
 
 /// The values seen so far that may be passwords.
 #[derive(Default)]
@@ -121,7 +115,8 @@ impl Search {
         let (mut found, mut others): (Vec<_>, Vec<_>) =
             self.candidates.into_iter().partition(|candidate| candidate.confidence == Confidence::Strong);
         let (mut next, mut followed) = (0, BTreeSet::new());
-        while let Some(value) = found.get(next).map(|candidate| candidate.value.clone()) {
+        while let Some(Candidate { name, value, confidence }) = found.get(next).cloned() {
+            found.extend(defaults(&value).into_iter().map(|value| Candidate { name: name.clone(), value, confidence }));
             // Of a command, only a file that it prints is the password; its arguments are not.
             let most = if value.contains(' ') { 1 } else { usize::MAX };
             for (_, [name]) in REFERENCE.captures_iter(&value).take(most).map(|groups| groups.extract()) {
@@ -131,7 +126,10 @@ impl Search {
             }
             next += 1;
         }
-        found.extend(others.into_iter().filter(|other| other.confidence == Confidence::Weak && looks_generated(&other.value)));
+        for weak in others.into_iter().filter(|other| other.confidence == Confidence::Weak) {
+            let values = defaults(&weak.value).into_iter().chain([weak.value.clone()]).filter(|value| looks_generated(value));
+            found.extend(values.map(|value| Candidate { value, ..weak.clone() }));
+        }
         let is_variable = |value: &str| value.strip_prefix('$').is_some_and(|name| names.contains(name));
         found.retain(|candidate| is_literal(&candidate.value) && !is_variable(&candidate.value));
         found
@@ -151,20 +149,6 @@ pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
 
 fn scalar(value: &Value) -> Option<String> {
     value.as_str().map(ToOwned::to_owned).or_else(|| value.as_number().map(ToString::to_string))
-}
-
-fn is_literal(value: &str) -> bool {
-    !NO_PASSWORD.is_match(value)
-        && !value.contains(REDACTED.trim_end_matches(']'))
-        && !is_listed(
-            "yes no true false on off none null enabled disabled optional required 0 1 trust md5 scram-sha-256",
-            &value.to_ascii_lowercase(),
-        )
-}
-
-fn looks_generated(value: &str) -> bool {
-    let is_mixed = value.contains(|letter: char| letter.is_ascii_digit()) && value.contains(char::is_alphabetic);
-    value.len() >= if is_mixed { 7 } else { 16 } && !FILE_OR_ADDRESS.is_match(value)
 }
 
 #[cfg(test)]

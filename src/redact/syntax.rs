@@ -5,6 +5,7 @@
 use super::{
     expression,
     names::{Confidence, confidence},
+    value::{Reach, SUBSTITUTION, is_literal, is_mixed, line_from, readings, without_quotes},
 };
 use regex::Regex;
 use std::sync::LazyLock;
@@ -12,19 +13,20 @@ use std::sync::LazyLock;
 /// Between two arguments: on a command line, or in a list of JSON or YAML.
 const GAP: &str = r#"(?:["']?[ \t]*\r?\n\s*- +|[ \t]+(?:\\\r?\n\s*)?|\\?["']?,\s*)"#;
 /// Redis and Sentinel directives, up to their password.
-const DIRECTIVE: &str = r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~[^\s,]+))~";
+const DIRECTIVE: &str =
+    r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~(?:\{\{.*?\}\}|[^\s,])+))~";
 /// The directives that are recognised in spite of a typing error. Redis prints the line that it refuses.
 const OFTEN_MISSPELT: [&str; 5] = ["requirepass", "requirepassword", "masterauth", "primaryauth", "sentinel-pass"];
 /// A client of Redis with some of its arguments.
 const CLIENT: &str = r"(?:cli|benchmark)\b(?:\\\r?\n|\n\s*- |\$\([^)\n]*\)|[^\n;|&)])*?";
-/// Longer values are cut, so that the time to scan a text stays linear.
-const LONGEST: usize = 4096;
 
 /// How a pattern is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
     /// The next word is the value.
     Argument,
+    /// The words up to the next option are the value.
+    Directive,
     /// The same, unless a sentence follows: `# requirepass is not set`.
     Setting,
     /// The next word may be anything: `tee -a log`.
@@ -34,8 +36,8 @@ enum Form {
 /// What stands before a value; `~` is a [`GAP`]. A group `name` says whether it is a password, and a group `value` where it ends.
 static PATTERNS: LazyLock<Vec<(Form, Regex)>> = LazyLock::new(|| {
     let patterns: [(Form, &str); _] = [
-        (Form::Argument, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
-        (Form::Argument, r"\bsentinel~set~\S+~auth-pass~"),
+        (Form::Directive, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
+        (Form::Directive, r"\bsentinel~set~\S+~auth-pass~"),
         (Form::Setting, &format!(r#"(?:^|["'#/|=]|\\n|\becho )[ \t]*{DIRECTIVE}"#)),
         (Form::Ambiguous, DIRECTIVE),
         (Form::Argument, &format!(r#"(?:(?:{CLIENT}|(?:^|\s)-[hp] \S+)[\s"']|=["'] ?|^)(?-i:-a)["']?~"#)),
@@ -45,16 +47,19 @@ static PATTERNS: LazyLock<Vec<(Form, Regex)>> = LazyLock::new(|| {
         (Form::Setting, &format!(r#"(?:{CLIENT} auth|(?:^|["']|\\n|\b(?:send|echo) )(?-i:AUTH))\\? (?:[-\w]+\\? +\b)?"#)),
         (Form::Ambiguous, r#"\s-a~|\b(?:bearer|basic|password|identified by) +|\bauth (?:\w+ )?"#),
         (Form::Argument, r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
-        (Form::Argument, r#"(?P<name>[a-z_][-\w.]*)(?:=|["']?[ \t]+=>?[ \t]+)"#),
-        (Form::Argument, r"\$\{(?P<name>\w+):?[-=](?P<value>[^}\n]*)\}"),
+        (Form::Argument, r#"(?P<name>[a-z_][-\w.]*)(?:(?:\]|%5d|\[[01]?\])?=|["']?\]?[ \t]+=>?[ \t]+|["']=>[ \t]*)"#),
+        (Form::Argument, r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
+        (Form::Argument, r#"env[\w.]*\(["'](?P<name>\w+)["'], *(?P<value>"[^"\n]*"|'[^'\n]*')"#),
+        (Form::Argument, r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
+        (Form::Argument, r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
         (Form::Argument, r#"\bname["']?: *["']?(?P<name>[-\w.]+)["']?,?\s+["']?value["']?: *"#),
         (Form::Argument, r"\bs[/|](?P<name>[^\s/|]+)[/|](?P<value>[^\n/|]+)[/|]"),
         (Form::Argument, r"<(?P<name>[-\w]+)>(?P<value>[^<\n]+)</"),
-        (Form::Setting, r#"(?:^[ \t]*(?:[-#] *)?|[{,] *|["'])(?P<name>[a-z_][-\w.]*)(?:\\?["']: *|:[ \t]+(?:[|>]-?\r?\n\s*)?)"#),
+        (Form::Setting, r#"(?:^[ \t]*(?:- *)?|[#{,] *|["'])(?P<name>[a-z_][-\w.]*)(?:\\?["']: *|:[ \t]+(?:[|>]-?\r?\n\s*)?)"#),
         (Form::Ambiguous, r"(?P<name>[a-z_][-\w.]*): +"),
-        (Form::Argument, r#"://[^\s:/@"']*:(?P<value>[^\s/]+|\d*[^\s\d/,;"'@][^\s@]*)@"#),
-        (Form::Argument, r#"\b(?:redis|valkey)s?://(?P<value>[^\s:/@"']+)@"#),
-        (Form::Argument, r"\w:(?P<value>[^\s:]+)@(?:tcp|unix)\("),
+        // `label:host:port:database:password`. The host is no part of a time or of an IPv6 address.
+        (Form::Argument, r#"(?:[g-z.}][-\w.]*|[g-z]\w*:[a-f]\w*):(?:[0-9]{3,5}|\$\{[^}\n]*\}):[0-9]{1,2}:"#),
+        (Form::Argument, r#"\b(?:redis|valkey)s?://(?P<value>[^\s:?]+)@"#),
         (Form::Ambiguous, r#"://(?P<value>[^\s:/@"']+)@"#),
     ];
     // Classes of ASCII compile and run much faster.
@@ -65,19 +70,35 @@ static PATTERNS: LazyLock<Vec<(Form, Regex)>> = LazyLock::new(|| {
 static LONG_WORD: LazyLock<Regex> = LazyLock::new(|| expression(&format!(r"(?-u:\b)([A-Za-z][-A-Z_a-z]{{7,16}}){GAP}")));
 /// A directive of Sentinel and the name of its master, up to its value.
 static OF_SENTINEL: LazyLock<Regex> = LazyLock::new(|| expression(&format!(r"sentinel ([-A-Z_a-z]{{7,11}} \S+){GAP}")));
-static ACL_USER: LazyLock<Regex> = LazyLock::new(|| expression(r"(?i)(?:set)?user[ \t]+\S+(?:\\\r?\n|[^\n])*"));
-static ACL_RULE: LazyLock<Regex> = LazyLock::new(|| expression(r#"(?i)setuser|[\s"'](?:on|off|allkeys|[+~]\S+)(?:[\s"']|$)"#));
-static ACL_PASSWORD: LazyLock<Regex> = LazyLock::new(|| expression(r#"\s(?P<value>["'][<>]|\\?[<>][^\s<>&]|[#!][0-9a-f]{64})"#));
-static PRIVATE_KEY: LazyLock<Regex> = LazyLock::new(|| expression(r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END"));
-/// A word in quotes of three kinds, a substitution of the shell, or a bare word.
-static WORD: LazyLock<Regex> = LazyLock::new(|| {
-    expression(r#"^(?:\\"(.*?)\\"|"((?:\\.|[^"\\\n])*)"|'((?:''|'\\''|[^'\n])*)'|(\$\([^)\n]*\)\S*|`.*?`)|((?:\\ |\S)+))"#)
+/// A user and its rules, or a line with rules alone.
+static ACL: LazyLock<Regex> =
+    LazyLock::new(|| expression(&format!(r"(?im)(?:^.*?user{GAP}(?:\\\r?\n|\n\s*- |.)*|^.*(?:\+@[a-z]|~\*|(?-u:\b)on >).*)")));
+/// What tells ACL rules from a sentence about a user.
+static ACL_RULE: LazyLock<Regex> =
+    LazyLock::new(|| expression(r#"(?i)(?:set|--|^[-\s]*|["'=]|[#:] ?)user[\s"',]|[\s"'=](?:on|off|allkeys|[+~]\S+)(?:[\s"',]|$)"#));
+static ACL_PASSWORD: LazyLock<Regex> = LazyLock::new(|| expression(r#"[\s,](?P<value>(?:\\?["'])*(?:\\?[<>]\S|[#!][0-9a-f]{64}))"#));
+/// A redirection of the shell or a placeholder, with the two characters before it.
+static REDIRECTION: LazyLock<Regex> = LazyLock::new(|| {
+    expression(r#"^(?:["'] [<>]+[./]|.\s(?:<<|<[-a-z]+>|</|>> |>&[12]|[<>]+(?:/dev/|/proc/|\S*\.(?:acl|conf|log|txt))))"#)
 });
-/// What ends a bare word: the next field of a connection string, or an escaped line break.
-static NEXT_FIELD: LazyLock<Regex> = LazyLock::new(|| expression(r"[,;&][A-Za-z_]{2,}=|\\[rn]"));
+/// The start of `scheme://user:password@host`. Scheme or user may be missing.
+static LOGIN: LazyLock<Regex> = LazyLock::new(|| {
+    let user = format!("(?:{SUBSTITUTION}|[-$%+.0-9@A-Z_a-z])");
+    expression(&format!(r#"(?m)(?:^|[^0-9A-Za-z])(?P<scheme>[+0-9A-Za-z]*)://{user}*:|(?:^|[\s"'=,\[]){user}+:|(?:^|[\s=])["']?:"#))
+});
+/// The password after [`LOGIN`]: up to the last `@` of the word that has the host.
+static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| expression(r"^((?:\S+ +){0,12}?\S*)@(?:[$\[{/A-Z_a-z]|[0-9]+\.[0-9]+\.[0-9]+\.)"));
+/// What only looks like a login: a port and what follows it, the digest of an image, an address for mail.
+static NO_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
+    expression(concat!(
+        r#"^[^@]*?[0-9A-Za-z})]:(?:[0-9]{2,5}|\$[({]?[A-Z_]*PORT[)}]?)(?:/[0-9]*|/[-/_a-z]+)?(?:[\s"']|:[0-9]+:|[,;?][-.0-9A-Z\[\]_a-z]+[=:])"#,
+        r"|^.?https?://[^:]+:[0-9]+/|^.?[^\s@]*@sha256:|^.?(?:mailto|serviceAccount|group|npm):",
+    ))
+});
+static PRIVATE_KEY: LazyLock<Regex> = LazyLock::new(|| expression(r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END"));
 
 /// A value that may be a password.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Candidate {
     /// The variable, field or option that has the value; empty if there is none.
     pub(super) name: String,
@@ -89,9 +110,13 @@ pub(super) struct Candidate {
 pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
     let text = arguments.join(" ");
     let starts: Vec<usize> = arguments.iter().scan(0, |at, argument| Some(std::mem::replace(at, *at + argument.len() + 1))).collect();
-    let readings_at = |at: usize| match starts.binary_search(&at) {
-        Ok(index) => vec![arguments[index].to_owned(), arguments[index].trim_matches(['"', '\'']).to_owned()],
-        Err(_) => readings(line_from(&text, at)),
+    let readings_at = |at: usize, reach: Reach| match starts.binary_search(&at) {
+        Ok(index) => {
+            let (first, rest) = (arguments[index], &arguments[index + 1..]);
+            let surplus = rest.iter().take_while(|next| is_literal(first) && reach.includes(next)).count();
+            vec![arguments[index..=index + surplus].join(" "), first.to_owned(), first.trim_matches(['"', '\'']).to_owned()]
+        }
+        Err(next) => readings(arguments[next - 1], at - starts[next - 1], reach),
     };
     let mut found = Vec::new();
     let mut add = |name: &str, confidence, values: Vec<String>| {
@@ -102,10 +127,13 @@ pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
             let (name, end) = (groups.name("name").map_or("", |name| name.as_str()), groups.get_match().end());
             let by_name = if name.is_empty() { Confidence::Strong } else { confidence(name) };
             let is_sentence = *form == Form::Setting && is_sentence(line_from(&text, end));
-            if is_sentence && !groups[0].contains(['#', '"', '\'']) {
-                add(name, by_name, vec![line_from(&text, end).to_owned()]);
+            let reach = if matches!(form, Form::Directive | Form::Setting) { Reach::Argument } else { Reach::Word };
+            let values =
+                groups.name("value").map_or_else(|| readings_at(end, reach), |value| vec![without_quotes(value.as_str()).to_owned()]);
+            if is_sentence && (!groups[0].contains(['#', '"', '\'']) || line_from(&text, end).contains(" >>")) {
+                // A passphrase, not a comment or a message. Its first word alone is no secret.
+                add(name, by_name, values.iter().take(1).cloned().collect());
             }
-            let values = groups.name("value").map_or_else(|| readings_at(end), |value| vec![value.as_str().to_owned()]);
             if is_sentence || *form == Form::Ambiguous {
                 add("", by_name.min(Confidence::Weak), values);
             } else {
@@ -114,19 +142,39 @@ pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
         }
     }
     for (name, end) in misspelt_directives(&text) {
-        add(name, if is_sentence(line_from(&text, end)) { Confidence::Weak } else { Confidence::Strong }, readings_at(end));
+        let before = text[..end].rsplit('\n').next().unwrap_or_default();
+        let is_setting =
+            before.trim_start().starts_with(name) || before.contains(&format!("--{name}")) || !is_sentence(line_from(&text, end));
+        add(name, if is_setting { Confidence::Strong } else { Confidence::Weak }, readings_at(end, Reach::Argument));
     }
-    for user in ACL_USER.find_iter(&text).filter(|user| ACL_RULE.is_match(user.as_str())) {
+    for user in ACL.find_iter(&text).filter(|user| ACL_RULE.is_match(user.as_str())) {
         for rule in ACL_PASSWORD.captures_iter(user.as_str()).filter_map(|groups| groups.name("value")) {
-            let rules = readings_at(user.start() + rule.start());
-            let passwords = rules.iter().filter_map(|rule| rule.strip_prefix(['>', '<', '#', '!']));
+            let start = user.start() + rule.start();
+            if REDIRECTION.is_match(line_from(&text, text.floor_char_boundary(start.saturating_sub(2)))) {
+                continue;
+            }
+            let rules = readings_at(start, Reach::Word);
+            let passwords = rules.iter().filter_map(|rule| rule.trim_start_matches(['"', '\'', '\\']).strip_prefix(['>', '<', '#', '!']));
             add("", Confidence::Strong, passwords.map(|password| password.trim_matches(['"', '\'']).to_owned()).collect());
         }
     }
+    add("", Confidence::Strong, arguments.iter().flat_map(|argument| login_passwords(argument)).map(str::to_owned).collect());
     for key in PRIVATE_KEY.captures_iter(&text) {
         add("", Confidence::Strong, key[1].replace("\\n", " ").split_whitespace().map(ToOwned::to_owned).collect());
     }
     found
+}
+
+/// The password of each `user:password@host`, whether or not its special characters are encoded.
+fn login_passwords(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().filter(|line| line.contains('@'));
+    lines.flat_map(|line| LOGIN.captures_iter(line).map(move |login| (line, login))).filter_map(|(line, login)| {
+        let (start, rest) = (login.get_match().start(), line_from(line, login.get_match().end()));
+        let password = BEFORE_HOST.captures(rest.split("://").next()?)?.get(1)?.as_str();
+        let is_marked =
+            login.name("scheme").is_some() || !password.starts_with("//") && (!password.contains(' ') || password.starts_with("{{"));
+        (is_marked && !NO_LOGIN.is_match(line_from(line, start))).then_some(password)
+    })
 }
 
 /// Each misspelt password directive, and where its value begins.
@@ -142,31 +190,8 @@ pub(super) fn is_misspelt(text: &str) -> bool {
     names.iter().any(|name| word.len().abs_diff(name.len()) <= 2 && (1..=2).contains(&strsim::osa_distance(&word, name)))
 }
 
-fn line_from(text: &str, start: usize) -> &str {
-    let rest = &text[start..];
-    rest[..rest.floor_char_boundary(LONGEST)].lines().next().unwrap_or_default()
-}
-
 fn is_sentence(line: &str) -> bool {
     line.split_once(' ')
         .is_some_and(|(first, rest)| !first.contains(['"', '\'', '\\', ',', ';', '$']) && rest.starts_with(char::is_alphabetic))
-}
-
-/// The first word of a line: as it is written, and as a shell or Redis may read it.
-fn readings(line: &str) -> Vec<String> {
-    let Some(groups) = WORD.captures(line) else { return Vec::new() };
-    let word = groups.iter().skip(1).flatten().next().map_or("", |word| word.as_str());
-    let mut readings = Vec::new();
-    if groups.get(5).is_some() {
-        let word = NEXT_FIELD.split(word).next().unwrap_or(word).trim_end_matches(['"', '\'', ';', ',', ')', ']', '}', '\\']);
-        let before_operator = word.split(['"', '\'', ';', '&', '|', ',', '>', '/']).next().filter(|start| start.len() >= 8);
-        readings.extend(before_operator.into_iter().chain([word]).map(ToOwned::to_owned));
-        readings.extend(word.contains('\\').then(|| word.replace('\\', "")));
-    } else if !word.starts_with(' ') {
-        // With a space after it, the quote closes a string: `echo "password: " "$x"`.
-        readings.extend([word.to_owned(), word.replace(r"'\''", "'").replace("''", "'")]);
-        readings.extend(serde_json::from_str(&format!("\"{}\"", word.replace("\\$", "$"))).ok());
-    }
-    readings.dedup();
-    readings
+        && line.split(' ').take(3).all(|word| !is_mixed(word))
 }

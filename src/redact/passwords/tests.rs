@@ -41,6 +41,16 @@ const TEXTS: &[&str] = &[
     "redis_exporter -redis.password=§",
     "redis://:§@redis:6379/0",
     "redis://§@redis",
+    "app:§@redis:6379",
+    "tcp://redis:6379?auth[user]=app&auth[pass]=§",
+    "tcp://redis:6379?auth[]=app&auth[]=§",
+    "REDIS_HOSTS=live:redis:6379:0:§,test:other:6379",
+    "user app >§",
+    "rules: on >§ +@all",
+    "requirepass {{ .Values.x | default \"§\" | quote }}",
+    "{{- $x := default \"§\" .Values.auth.password }}",
+    "ENV REDIS_PASSWORD §",
+    "getenv('REDIS_PASSWORD', '§')",
     "postgres://app:§@db/shop",
     "app:§@tcp(db:3306)/shop",
     "redis://redis:6379?password=§&db=1",
@@ -155,6 +165,13 @@ fn what_only_speaks_of_passwords_stays_as_it_is() {
         "echo 'user default on nopass ~* &* +@all' >/data/users.acl",
         "redis://redis:6379/0 http://auth:8080/users/a@example.com registry:5000/auth@sha256:1234",
         "ALLOW_EMPTY_PASSWORD=yes REDIS_AUTH=false PASSWORD_FILE=/etc/x AUTH_MODE=simple CACHE_KEY=sessions TOKEN_TTL=3600",
+        "password: {{ include \"shop.password\" . | quote }}\nrequirepass {{ required \"Set it\" .Values.password }}",
+        "--requirepass ${PASSWORD:?must be set} --masterauth \"$${PASSWORD}\" ${MORE}",
+        "REDISCLI_AUTH=\"$PASSWORD\" timeout 3 redis-cli ping; sed \"s|x|requirepass ${PASSWORD}|g\"",
+        "image: redis:7.2@sha256:1234 mailto:team@example.com 10.0.0.1:6379@16379 redis://redis:6379 by team@example.com",
+        "[10/Oct/2024:10:11:12] 2001:db8:1234:5:6::1 127.0.0.1:6379:6379 redis://:$(PASSWORD)@redis",
+        "volumes: [{name: tls, secret: {secretName: tls}}]\n# user <username> rules",
+        "id --user redis >/dev/null\necho adding user app >notes",
         "existingSecret: shop-auth\nsecretName: shop-tls\ntopologyKey: topology.k8s.io/zone\nkey: password2",
     ];
     let written = texts.map(|text| knowing(&json!(text)).json(json!(text)));
@@ -178,4 +195,45 @@ fn a_log_gives_away_generated_passwords_and_keeps_its_words() {
 fn a_dollar_sign_in_a_password_makes_no_other_value_secret() {
     let others = json!({"x": "left", "y": 12});
     assert_eq!(knowing(&json!([{"password": "pa$x-$(y)"}, others])).json(others.clone()), others);
+}
+
+#[test]
+fn the_whole_value_is_hidden_and_what_follows_it_stays() {
+    let lines = [
+        ("args: [--requirepass, §, --port, 1]", "/open/sesame"),
+        ("args: [--requirepass, §, --dir, /data]", "/data"),
+        ("args: [--requirepass, §, --port, 1]", "open,sesame"),
+        ("args: [--user, app, \">§\", --port, 1]", "/sesame"),
+        ("args: [\"--requirepass\",\"§\",\"--port\",\"1\"]", "open sesame"),
+        ("args: [\"--requirepass §\", \"--port 1\"]", "open sesame"),
+        ("command: sh -c \"redis-server --requirepass § --port 1\"", "'a b!'sesame"),
+        ("command: --requirepass § --port 1", "open$sesame now"),
+        ("command: --requirepas § --port 1", "open sesame"),
+        ("command: --requirepass § --port 1", "${PREFIX}sesame"),
+        ("requirepass §", "{{ if .Values.a }}{{ .Values.a }}{{ else }}sesame{{ end }}"),
+        ("- DB_PASSWORD=§ # rotated", "open, se=same)"),
+        ("env: [{name: DB_PASSWORD, value: §}, {name: A, value: b}]", "open sesame"),
+        ("{password: §, port: 1}", "open sesame"),
+        ("test: [CMD, redis-cli, -a, §, ping]", "sesame"),
+        ("REDISCLI_AUTH=§ redis-cli ping", "sesame"),
+        ("echo \"requirepass §\" >> redis.conf", "open sesame"),
+        ("redis:6379,password=§,ssl=false", "open, se@same"),
+        ("redis://:§@a:6379,redis://app:§@b:6379/0", "12/open se@same"),
+    ];
+    for (line, password) in lines {
+        assert_eq!(Redactor::default().source(&line.replace('§', password)), line.replace('§', REDACTED));
+    }
+}
+
+#[test]
+fn a_password_is_hidden_as_programs_cut_it() {
+    let redactor = knowing(&json!(["--requirepass", "open", "sesame", "--masterauth", "p$ssword"]));
+    let message = redactor.text(r#"'requirepass "open" "sesame"'; ssword is not set; a password"#);
+    assert_eq!(message, r#"'requirepass "[redacted]"'; [redacted] is not set; a password"#);
+}
+
+#[test]
+fn source_lines_keep_the_words_that_the_objects_use() {
+    let redactor = knowing(&json!({"image": "getorchard/web"}));
+    assert_eq!(redactor.source("image: getorchard/web\npassword: orchard"), "image: getorchard/web\npassword: [redacted]");
 }

@@ -1,5 +1,7 @@
 //! No password reaches any output. The files beside this one have a different password in each source; all begin with `planted`.
 
+mod forms;
+
 use redis_conformance::{
     redact::REDACTED,
     report::{CHANGE_FORMATS, FORMATS, Format},

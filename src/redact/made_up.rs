@@ -1,0 +1,80 @@
+//! Made-up passwords in the forms that people write them in, for property tests of the outputs.
+
+use proptest::{prelude::*, sample::select};
+use serde_json::json;
+
+/// Every word of a password begins and ends with this.
+const MARK: &str = "zq";
+
+/// Arguments of Redis. `§` is the password without quotes, `¶` in quotes, `±` partly in quotes, and `¤` percent-encoded.
+pub(crate) const ARGUMENTS: &[&str] = &[
+    "--requirepass §",
+    "--requirepass ¶",
+    "--requirepass ±",
+    "--requirepas §",
+    "--masterauth ${UNSET:-§}",
+    "--user shop >§",
+    "--user shop on '>'± ~* +@all",
+];
+
+/// Variables of a client.
+pub(crate) const VARIABLES: &[&str] = &[
+    "REDIS_PASSWORD=§",
+    "REDIS_URL=redis://:§@jobs:6380/0",
+    "REDIS_URL=rediss://shop:¤@jobs:6380",
+    "REDIS_URL=redis+sentinel://shop:§@jobs:26379,other:26379/main",
+    "REDIS_URL=tcp://jobs:6380?auth[user]=shop&auth[pass]=§",
+    "REDIS_URL=redis://jobs:6380?password=¤&db=1",
+    "REDIS_URL=jobs:6380,password=§,ssl=false",
+    "REDIS_URL=shop:¤@jobs:6380",
+    "REDIS_HOSTS=live:jobs:6380:0:§",
+    "DATABASE=Server=db;Password=§;Database=shop",
+];
+
+/// Lines of configuration files, scripts and templates.
+pub(crate) const LINES: &[&str] = &[
+    "requirepass §",
+    "# masterauth §",
+    "masterauth ¶",
+    "sentinel auth-pass main §",
+    "sentinel auth-pass {{ .Values.name }} ¶",
+    "sentinel sentinel-pass §",
+    "user shop >§",
+    "password: §",
+    "password: ¶",
+    "spring.data.redis.password = §",
+    "export REDISCLI_AUTH=±",
+    "redis-cli -a ± ping",
+    "args: [--requirepass, §, --port, 1]",
+    "args: [--requirepass, {{ .Values.x | default ¶ }}]",
+    "value: \"redis://:{{ default ¶ .Values.x }}@jobs\"",
+    "- --requirepass\n- §",
+    "- name: REDIS_PASSWORD\n  value: §",
+];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Password(String, String);
+
+pub(crate) fn password() -> impl Strategy<Value = Password> {
+    let start = select(&["", "", "/", "./", "/run/", "12/", "$", "!", "*", "%", "-", "ab$", "ab,", "ab ", "A"][..]);
+    let word = || "[a-z]{2}[0-9][a-z]".prop_map(|inner| format!("{MARK}{inner}{MARK}"));
+    (start, word(), r##"[ ,$/]|, |[-!"#$%&'()*+,./:;<=>?@\[\\\]^_`{|~é]{1,2}"##, word())
+        .prop_map(|(start, first, odd, second)| Password(format!("{start}{first}{odd}"), second))
+}
+
+impl Password {
+    pub(crate) fn written(&self, form: &str) -> String {
+        let Self(head, tail) = self;
+        let whole = format!("{head}{tail}");
+        let encode = |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") };
+        form.replace('§', &whole)
+            .replace('¶', &json!(whole).to_string())
+            .replace('±', &format!("'{}'{tail}", head.replace('\'', r"'\''")))
+            .replace('¤', &whole.bytes().map(encode).collect::<String>())
+    }
+}
+
+/// The lines of an output that show a part of a password.
+pub(crate) fn leaks(output: &str) -> Vec<&str> {
+    output.lines().filter(|line| line.contains(MARK)).collect()
+}
