@@ -201,7 +201,6 @@ pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn the_oldest_finished_runs_are_removed_and_living_ones_stay() {
@@ -250,11 +249,9 @@ mod tests {
 
     #[test]
     fn a_read_only_folder_is_an_error_before_anything_starts() {
-        let root = tempfile::tempdir().expect("a temporary folder");
-        fs::set_permissions(root.path(), fs::Permissions::from_mode(0o555)).expect("set");
-        let opened = Store::open(root.path(), "r", Clock::start());
-        // Root may write everywhere; the command's own tests use a read-only file system instead.
-        assert!(opened.is_err() || nix::unistd::geteuid().is_root());
+        // Not even root can create a folder there.
+        let opened = Store::open(Path::new("/proc"), "r", Clock::start());
+        assert!(matches!(opened, Err(EvidenceError::Unwritable { .. })), "{opened:?}");
     }
 
     #[tokio::test]

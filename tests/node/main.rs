@@ -6,10 +6,10 @@ mod control;
 mod runtime;
 
 use anyhow::Result;
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use redis_conformance::target::{image, local::node};
 use std::{ffi::OsString, future::Future, pin::Pin, process::ExitCode, sync::LazyLock, time::Duration};
-use tokio::{runtime::Runtime, sync::Semaphore, task::LocalSet};
+use tokio::{runtime::Runtime, sync::Semaphore};
 
 struct Test {
     path: &'static str,
@@ -17,26 +17,43 @@ struct Test {
     body: fn() -> Pin<Box<dyn Future<Output = Result<()>>>>,
 }
 
-/// Lists the tests of a file.
+/// Lists the tests of a file. They run by the `start` of the module above it.
 macro_rules! tests {
     ($($(#[ignore = $reason:literal])? $name:ident),* $(,)?) => {
         pub(crate) const TESTS: &[$crate::Test] = &[$($crate::Test {
             path: concat!(module_path!(), "::", stringify!($name)),
             is_slow: !concat!($($reason)?).is_empty(),
-            body: || Box::pin($name()),
+            body: || Box::pin(super::start($name())),
         }),*];
     };
 }
 use tests;
 
+/// Why this machine cannot run a test.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unavailable(String);
+
+/// With `?`, reports the test as ignored unless this machine has one of the runtime's `facts()`.
+fn needs(fact: &Result<(), String>) -> Result<(), Unavailable> {
+    fact.clone().map_err(Unavailable)
+}
+
 /// How many clusters run at once.
 const AT_ONCE: u8 = 8;
 
 fn main() -> ExitCode {
-    image::multicall().or_else(|| node::dispatch(inside)).unwrap_or_else(enter)
+    image::multicall().or_else(|| node::dispatch(inside)).unwrap_or_else(outside)
 }
 
-fn enter() -> ExitCode {
+/// Enters the node only if something is to run, so that `--list` and filters for other tests work on any machine.
+fn outside() -> ExitCode {
+    if !matches!(std::env::args().nth(1).as_deref(), Some("--exit" | "--wait" | "--stubborn")) {
+        let (options, trials) = (Arguments::from_args(), trials());
+        if options.list || trials.iter().all(|trial| options.is_filtered_out(trial) || options.is_ignored(trial)) {
+            return libtest_mimic::run(&options, trials).exit_code();
+        }
+    }
     node::enter(std::env::args_os().skip(1).collect()).unwrap_or_else(|error| {
         eprintln!("error: {error}");
         ExitCode::from(3)
@@ -63,20 +80,25 @@ fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for (files, slots, seconds) in [(runtime::TESTS, AT_ONCE, 60), (control::TESTS, 1, 120)] {
         for test in files.iter().copied().flatten() {
-            let trial = Trial::test(test.path.trim_start_matches("node::"), move || run(test, slots, Duration::from_secs(seconds)));
+            let trial =
+                Trial::ignorable_test(test.path.trim_start_matches("node::"), move || run(test, slots, Duration::from_secs(seconds)));
             trials.push(trial.with_ignored_flag(test.is_slow));
         }
     }
     trials
 }
 
-fn run(test: &Test, slots: u8, timeout: Duration) -> Result<(), Failed> {
+fn run(test: &Test, slots: u8, timeout: Duration) -> Result<Completion, Failed> {
     static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime can be made"));
     static SLOTS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
     RUNTIME.block_on(async {
         let _slots = SLOTS.acquire_many(slots.into()).await?;
-        let result = tokio::time::timeout(timeout, LocalSet::new().run_until((test.body)())).await;
-        result.map_err(|_| format!("not done within {timeout:?}"))?.map_err(|error| format!("{error:#}").into())
+        let result = tokio::time::timeout(timeout, (test.body)()).await;
+        match result.map_err(|_| format!("not done within {timeout:?}"))? {
+            Ok(()) => Ok(Completion::Completed),
+            Err(error) if error.is::<Unavailable>() => Ok(Completion::ignored_with(error)),
+            Err(error) => Err(format!("{error:#}").into()),
+        }
     })
 }
 

@@ -151,12 +151,11 @@ async fn what_failed_can_be_looked_at_until_it_is_ended() {
     assert!(paste(kept.way("its log"), "").contains("Ready to accept connections"));
     assert!(paste(kept.way("what Redis answers"), "").contains("maxmemory:67108864"));
     let shell = kept.way("a shell there, as root");
-    if which::which("nsenter").is_ok() {
-        let seen = paste(shell, "hostname; pwd; redis-cli ping\n");
-        assert!(seen.starts_with("redis-") && seen.ends_with("\n/\nPONG\n"), "{seen}");
-    } else {
-        assert!(shell.contains("package util-linux"), "{shell}");
-    }
+    let has_nsenter = which::which("nsenter").is_ok();
+    assert!(has_nsenter || shell.contains("package util-linux"), "{shell}");
+    assert!(has_nsenter, "nsenter is not in PATH: run `sudo apt-get install util-linux`");
+    let seen = paste(shell, "hostname; pwd; redis-cli ping\n");
+    assert!(seen.starts_with("redis-") && seen.ends_with("\n/\nPONG\n"), "{seen}");
     // SIGINT would be ignored where a shell has started these tests in the background.
     let ended = kept.end("-TERM").await;
     assert_eq!(ended.code(), Some(1), "the violation's exit code, whoever ends it and how: {:#?}", kept.told);

@@ -1,9 +1,10 @@
 //! What a container is: its image, environment, user, files, hooks and end.
 
 use super::scene::{Scene, is_ready, key, of, pod, service, workload};
+use crate::needs;
 use anyhow::{Result, bail, ensure};
 use redis_conformance::{
-    target::{Capability, ContainerRef, Kill, TargetError},
+    target::{Capability, ContainerRef, Kill, TargetError, local::runtime::facts},
     wait::{Look, Until},
 };
 use serde_json::{Value, json};
@@ -43,10 +44,8 @@ fn bare(app: &str, container: Value) -> Value {
 }
 
 async fn the_official_image_runs_as_redis_in_its_data_directory() -> Result<()> {
+    needs(&facts().run_as_user)?;
     let scene = Scene::new().await?;
-    if scene.capability(Capability::RunAsUser).await.is_err() {
-        return scene.end().await;
-    }
     scene.put(&[bare("redis", json!({ "args": ["--maxmemory", "10mb"] }))]).await?;
     scene.ready_pod("redis").await?;
     let shell = async |line: &str| scene.run("redis", "redis", &["sh", "-c", line]).await;
@@ -164,10 +163,8 @@ async fn a_missing_volume_source_is_told_until_it_is_there() -> Result<()> {
 }
 
 async fn a_security_context_is_carried_out() -> Result<()> {
+    needs(&facts().run_as_user)?;
     let scene = Scene::new().await?;
-    if scene.capability(Capability::RunAsUser).await.is_err() {
-        return scene.end().await;
-    }
     let context = json!({ "runAsUser": 999, "runAsNonRoot": true, "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } });
     let mut pod = bare("redis", json!({ "securityContext": context, "volumeMounts": [{ "name": "v", "mountPath": "/data" }] }));
     pod["spec"]["volumes"] = json!([{ "name": "v", "emptyDir": {} }]);
@@ -190,16 +187,14 @@ async fn an_image_of_root_may_not_run_as_non_root() -> Result<()> {
     let scene = Scene::new().await?;
     scene.put(&[bare("redis", json!({ "securityContext": { "runAsNonRoot": true } }))]).await?;
     scene.told("redis", "Failed", "container has runAsNonRoot and image will run as root").await?;
-    let pod = scene.object("Pod", "redis").await?;
-    ensure!(pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError", "{pod}");
+    let is_refused = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError";
+    scene.until("Pod", "redis", 10, is_refused).await?;
     scene.end().await
 }
 
 async fn secret_files_have_their_modes_and_the_pods_group() -> Result<()> {
+    needs(&facts().run_as_user)?;
     let scene = Scene::new().await?;
-    if scene.capability(Capability::RunAsUser).await.is_err() {
-        return scene.end().await;
-    }
     let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "secret" }, "stringData": { "password": "pw" } });
     let make = |app: &str, group: Value| {
         let mut pod = bare(app, json!({ "volumeMounts": [{ "name": "s", "mountPath": "/s" }] }));
@@ -309,7 +304,8 @@ async fn logs_are_of_the_running_and_of_the_previous_instance() -> Result<()> {
     ensure!(begun.await? == b"begun\n");
     scene.kill_and_wait("redis", "redis", Kill::Term).await?;
     ensure!(String::from_utf8(scene.logs(&of("redis", "redis"), true).await?)? == "begun\nended\n");
-    let state = scene.object("Pod", "redis").await?["status"]["containerStatuses"][0]["lastState"]["terminated"].clone();
+    let last_state = |pod: &Value| pod["status"]["containerStatuses"][0]["lastState"]["terminated"].clone();
+    let state = last_state(&scene.until("Pod", "redis", 10, |pod| !last_state(pod).is_null()).await?);
     ensure!(state["exitCode"] == 1 && state["reason"] == "Error", "{state}");
     scene.end().await
 }
@@ -382,10 +378,8 @@ async fn a_container_without_a_program_is_listed_and_left_out() -> Result<()> {
 }
 
 async fn a_container_over_its_memory_limit_is_killed_for_it() -> Result<()> {
+    needs(&facts().memory_limit)?;
     let scene = Scene::new().await?;
-    if scene.capability(Capability::MemoryLimit).await.is_err() {
-        return scene.end().await;
-    }
     scene.put(&[bare("redis", json!({ "resources": { "limits": { "memory": "32Mi" } } }))]).await?;
     scene.ready_pod("redis").await?;
     // Without a probe the pod is ready before Redis listens. The command itself gets no answer: Redis is killed over it.

@@ -104,6 +104,10 @@ async fn a_container_has_the_files_of_its_image_and_none_of_this_machine() -> Re
     ensure!(told, "{:?}", applied.remarks);
     ensure!(scene.redis("redis", &["config", "get", "dir"]).await?.ends_with("/data"));
     ensure!(scene.redis("redis", &["save"]).await? == "OK", "its user may write to its volume");
+    // The image links /var/run to ../run.
+    let read = ["redis-cli", "--eval", "/var/run/secrets/kubernetes.io/serviceaccount/namespace"];
+    let behind_a_link = scene.exec(&super::scene::of("redis", "redis"), &read, &[]).await?;
+    ensure!(behind_a_link.stderr.is_empty(), "the file is not mounted in the container: {behind_a_link:?}");
     let of_the_machine = scene.exec(&super::scene::of("redis", "redis"), &["/usr/bin/env"], &[]).await?;
     ensure!(of_the_machine.code == 127, "{of_the_machine:?}");
     scene.end().await

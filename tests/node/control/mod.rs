@@ -26,3 +26,7 @@ pub(crate) const TESTS: &[&[crate::Test]] = &[
     limit_ranges::TESTS,
     truth::TESTS,
 ];
+
+async fn start(test: impl Future<Output = anyhow::Result<()>> + Send + 'static) -> anyhow::Result<()> {
+    tokio::spawn(test).await?
+}

@@ -1,10 +1,14 @@
 //! Claims, classes and volumes.
 
 use super::scene::{Scene, claim, is_ready, key, name, pod};
+use crate::needs;
 use anyhow::{Result, bail, ensure};
 use redis_conformance::target::{
     Capability,
-    local::control::{DISK, LocalOptions},
+    local::{
+        control::{DISK, LocalOptions},
+        runtime::facts,
+    },
 };
 use serde_json::{Value, json};
 
@@ -120,10 +124,8 @@ async fn a_volume_made_by_hand_is_bound_and_kept() -> Result<()> {
 }
 
 async fn a_disk_belongs_to_root_until_a_group_is_asked_for() -> Result<()> {
+    needs(&facts().run_as_user)?;
     let scene = Scene::with(|options| options.classes.push(LocalOptions::class("disk", DISK, &json!({})))).await?;
-    if scene.capability(Capability::RunAsUser).await.is_err() {
-        return scene.end().await;
-    }
     let user = json!({ "securityContext": { "runAsUser": 999 } });
     let mut grouped = user.clone();
     grouped["securityContext"]["fsGroup"] = json!(999);

@@ -1,6 +1,7 @@
 //! The process of a container: its rights, its signals, its end, its memory and its log.
 
 use super::scene::{container, exec, ping, pong, redis, script};
+use crate::needs;
 use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use redis_conformance::{
@@ -50,11 +51,8 @@ async fn a_container_runs_under_its_user_and_without_more_rights() -> Result<()>
         spec.no_new_privileges = true;
     })
     .await;
-    if let Err(reason) = &facts().run_as_user {
-        println!("  (no other users here: {reason})");
-        ensure!(user.is_err());
-        return Ok(());
-    }
+    ensure!(facts().run_as_user.is_ok() || user.is_err(), "it ran as a user that this machine cannot map");
+    needs(&facts().run_as_user)?;
     let user = user?;
     ensure!(
         user.starts_with("999\n1000\n1000 2000\n") && user.contains("CapBnd:\t0000000000000000") && user.contains("NoNewPrivs:\t1"),
@@ -161,10 +159,7 @@ async fn a_container_in_the_midst_of_starting_children_is_frozen() -> Result<()>
 }
 
 async fn a_container_that_outgrows_its_memory_is_killed() -> Result<()> {
-    if let Err(reason) = &facts().memory_limit {
-        println!("  (no memory limits here: {reason})");
-        return Ok(());
-    }
+    needs(&facts().memory_limit)?;
     let network = Network::new("memory").await?;
     let pod = Sandbox::create(&network, "pod", None).await?;
     let mut spec = container("hungry", &["sh", "-c", "x=a; while true; do x=$x$x; done"]);

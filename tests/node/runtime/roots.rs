@@ -1,6 +1,7 @@
 //! What a container finds on its disk: its root, its volumes, and nothing of the machine that it should not see.
 
 use super::scene::{container, script};
+use crate::needs;
 use anyhow::{Result, ensure};
 use redis_conformance::target::local::runtime::{ContainerSpec, Mount, Network, Sandbox, StartError, facts, storage};
 use std::{
@@ -125,9 +126,7 @@ async fn links_in_a_container_do_not_lead_out_of_it() -> Result<()> {
 }
 
 async fn a_program_is_for_every_user_wherever_it_lies() -> Result<()> {
-    if facts().run_as_user.is_err() {
-        return Ok(());
-    }
+    needs(&facts().run_as_user)?;
     let network = Network::new("for-all").await?;
     let pod = Sandbox::create(&network, "pod", None).await?;
     // Root's home is closed in every image; a build under `umask 077` makes programs that are closed themselves.

@@ -43,6 +43,15 @@ impl Scene {
         (archived, fs::read(file).expect("there"))
     }
 
+    /// A dynamically linked program with debugging information. The shell of a machine may be neither.
+    fn compiled(&self) -> PathBuf {
+        let (source, program) = (self.folder.path().join("main.c"), self.folder.path().join("compiled"));
+        fs::write(&source, "int main(void) { return 0; }\n").expect("written");
+        let status = std::process::Command::new("cc").args(["-g", "-o"]).arg(&program).arg(source).status();
+        assert!(status.expect("cc is not in PATH: run ci/bootstrap").success());
+        program
+    }
+
     /// What the layer holds, by path.
     fn layer(&self, tools: Option<&Path>) -> BTreeMap<String, Entry> {
         let mut bytes = Vec::new();
@@ -171,9 +180,10 @@ fn a_program_of_many_names_lies_there_once_and_is_called_by_each(scene: Scene) {
 }
 
 #[rstest]
-fn the_libraries_of_a_program_come_with_it(scene: Scene) {
+fn the_libraries_of_a_program_come_with_it(mut scene: Scene) {
+    scene.image.programs.insert("app".into(), scene.compiled());
     let layer = scene.layer(None);
-    let Form::Dynamic(libraries) = libraries::form(&scene.image.programs["app"]).expect("a program") else { return };
+    let Form::Dynamic(libraries) = libraries::form(&scene.image.programs["app"]).expect("a program") else { panic!("it is static") };
     assert!(!libraries.files.is_empty());
     for library in libraries.files {
         let entry = &layer[library.strip_prefix("/").expect("absolute").to_str().expect("text")];
@@ -224,10 +234,9 @@ fn an_archive_that_cannot_be_written_is_reported_with_its_path(scene: Scene) {
     assert!(error.to_string().contains("/proc/app.tar cannot be written"), "{error}");
 }
 
-#[test]
-fn debugging_information_stays_here() {
-    // This test's own program has some where tests are built as they usually are.
-    let path = env::current_exe().expect("this program");
+#[rstest]
+fn debugging_information_stays_here(scene: Scene) {
+    let path = scene.compiled();
     let program = program::Program::open(&path).expect("read");
     let copy = tempfile::NamedTempFile::new().expect("a temporary file");
     let length = io::copy(&mut program.content().expect("read"), &mut copy.as_file()).expect("copied");
@@ -236,5 +245,6 @@ fn debugging_information_stays_here() {
     let original = elf::Elf::read(&File::open(&path).expect("read")).expect("an executable file");
     let read = elf::Elf::read(left).expect("still an executable file");
     assert_eq!((read.has_loader, read.without_debugging), (original.has_loader, None));
-    assert_eq!(original.without_debugging.unwrap_or(whole), length);
+    assert_eq!(original.without_debugging, Some(length));
+    assert!(length < whole);
 }

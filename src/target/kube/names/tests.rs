@@ -510,9 +510,7 @@ fn names_are_asked_for_from_many_threads() {
 
 #[tokio::test]
 async fn our_own_manifests_come_back_as_they_were() {
-    if renderer().is_none() {
-        return;
-    }
+    assert!(renderer().is_some(), "neither kubectl nor kustomize is in PATH: run ci/bootstrap --all");
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s");
     for folder in ["mcp", "mcp/overlays/fast-ssd", "mcp/overlays/local-path", "mcp/overlays/password", "agentsmith/overlays/persistence"] {
         let set = ManifestSet::load(&root.join(folder)).await.unwrap();
