@@ -1,5 +1,5 @@
 # The cluster of the k3d lane: `k3d cluster create --config ci/k3d.yaml`. The same contract as ci/kind.yaml: a control plane without
-# pods of ours, four workers for what is tested, one for clients alone, and a lost node is noticed soon.
+# pods of ours, five workers for what is tested, one for clients alone, and a lost node is noticed soon.
 apiVersion: k3d.io/v1alpha5
 kind: Simple
 metadata:
@@ -7,7 +7,7 @@ metadata:
 kubeAPI:
   hostIP: 127.0.0.1
 servers: 1
-agents: 5
+agents: 6
 options:
   k3d:
     wait: true
@@ -32,10 +32,10 @@ options:
       - arg: --disable=metrics-server
         nodeFilters: ["server:*"]
       - arg: --node-taint=redis-conformance.io/observer=true:NoSchedule
-        nodeFilters: ["agent:4"]
+        nodeFilters: ["agent:5"]
     nodeLabels:
       - label: redis-conformance.io/observer=true
-        nodeFilters: ["agent:4"]
+        nodeFilters: ["agent:5"]
   kubeconfig:
     # The user's own is left alone: `k3d kubeconfig write redis-conformance` gives a file.
     updateDefaultKubeconfig: false

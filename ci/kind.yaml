@@ -1,5 +1,5 @@
-# The cluster of the kind lane: `kind create cluster --config ci/kind.yaml`. Four workers for what is tested, of which nodes may be
-# lost; the fifth is for clients alone, so that no fault takes those away who see it.
+# The cluster of the kind lane: `kind create cluster --config ci/kind.yaml`. Five workers for what is tested, of which nodes may be
+# lost; the sixth is for clients alone, so that no fault takes those away who see it.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 # A lost node is noticed and its pods are replaced within half a minute, not six. Settings of a cluster, not of manifests:
@@ -51,6 +51,7 @@ containerdConfigPatches:
       stats_retention_period = "2h"
 nodes:
   - role: control-plane
+  - role: worker
   - role: worker
   - role: worker
   - role: worker
