@@ -1,8 +1,9 @@
 //! Proves that what a document promises about a Redis deployment is true of its Kubernetes manifests.
 //!
-//! This library is the inside of the program `redis-conformance`. It offers two things to other programs, which keep working from one release
+//! This library is the inside of the program `redis-conformance`. It offers three things to other programs, which keep working from one release
 //! to the next:
 //!
+//! * [`cargo_test`] makes each guarantee and each event a test of `cargo test`.
 //! * [`cli::main`] runs the whole program, as part of a program of your own.
 //! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a file, a folder or a kustomization, each field
 //!   with its file, line and column.
@@ -12,6 +13,7 @@
 // Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to Cucumber for everything else.
 extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
+pub use cli::cargo_test::cargo_test;
 use cucumber_rs::{Parameter, Step, World, feature, gherkin, given, step, tag, then, when};
 use steps::codegen;
 
@@ -34,6 +36,7 @@ pub mod monitoring;
 mod problem;
 #[doc(hidden)]
 pub mod redact;
+mod remedy;
 #[doc(hidden)]
 pub mod report;
 mod rules;

@@ -36,6 +36,9 @@ const OFTEN: Duration = Duration::from_millis(100);
 /// How long an interrupted scenario may collect its evidence.
 const LAST_EVIDENCE: Duration = Duration::from_millis(500);
 
+/// Takes the index of a case and its result.
+pub(crate) type OnResult<'a> = &'a mut dyn FnMut(usize, &ScenarioResult);
+
 /// How cases are run.
 pub struct Runner {
     /// Where.
@@ -68,11 +71,16 @@ impl Runner {
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
+        self.run_reporting(cases, &mut |_, _| {}).await
+    }
+
+    /// The same, and passes each result to `finished` as it comes.
+    pub(crate) async fn run_reporting(&self, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
         let mut results = Vec::with_capacity(cases.len());
         let mut open: Vec<Attempt> = (0..cases.len()).map(|index| Attempt { index, number: 1, stalled: None }).collect();
         while !open.is_empty() {
             let attempts = std::mem::take(&mut open);
-            for (result, attempt) in self.round(cases, &attempts).await.into_iter().zip(attempts) {
+            for (result, attempt) in self.round(cases, &attempts, finished).await.into_iter().zip(attempts) {
                 match result {
                     Ok(result) => results.push((attempt.index, result)),
                     Err(next) => open.push(next),
@@ -86,7 +94,7 @@ impl Runner {
     }
 
     /// Runs these attempts. Each gives a result, or the attempt for the next round.
-    async fn round(&self, cases: &[Case], attempts: &[Attempt]) -> Vec<Result<ScenarioResult, Attempt>> {
+    async fn round(&self, cases: &[Case], attempts: &[Attempt], finished: OnResult<'_>) -> Vec<Result<ScenarioResult, Attempt>> {
         let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
         // The load of the first round may have caused the stall.
         let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
@@ -109,6 +117,9 @@ impl Runner {
             }
             let Some((index, own, result)) = running.next().await else { break };
             weight -= own;
+            if let Ok(result) = &result {
+                finished(attempts[index].index, result);
+            }
             results[index] = Some(result);
         }
         let mut all = Vec::with_capacity(cases.len());
@@ -145,6 +156,7 @@ impl Runner {
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let (outcome, failure) = world.discard_if_limited().await.map_or((outcome, failure), |limit| (limit.at(String::new()), None));
         let is_due_to = |circumstance| failure.as_ref().is_some_and(|failure| failure.is_due_to(circumstance));
         let old_do_not_run = is_due_to(Circumstance::OldManifestsDoNotRun);
         let stalled = match &outcome {

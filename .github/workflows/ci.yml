@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - run: |
           rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 check --locked --all-features --bins --test kind
+          cargo +1.95 check --locked --all-features --bins --test kind --test guarantees
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -41,7 +41,7 @@ jobs:
             target
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
           restore-keys: ci-${{ runner.os }}-
-      # Pods of the local target are namespaces of an ordinary user; six nodes watch more files than the runner allows.
+      # Pods of the local target are namespaces of an ordinary user; seven nodes watch more files than the runner allows.
       - run: |
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
           sudo sysctl -w fs.inotify.max_user_watches=524288 fs.inotify.max_user_instances=512

@@ -73,6 +73,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       And the job in flight is reported lost
       And a new job completes
 
+    @variant
     Scenario: the way to Redis is cut for a while, which is no restart
       Given Redis runs
       And clients have written streams
@@ -173,6 +174,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       And at least 80 percent of the evicted keys had been idle
       And used memory stays within maxmemory and one write
 
+    @variant
     Scenario: a stream loses no single entry
       Given Redis runs
       When streams are written until more than 1000 keys have been evicted
@@ -225,11 +227,13 @@ Feature: Redis as the ephemeral message bus of agentsmith
   Rule: Persistence can come later: append-only file and claim
     Section "No PersistentVolume": "one config change". Literally refuted: a volume of root's refuses user 999, and a rollout runs two Redis.
 
+    @variant
     Scenario: the literal change on a volume that belongs to root
       Given a cluster whose new volumes belong to root
       When the manifests are applied with the document's change alone
       Then Redis may not write and does not start, unless its manifests let it write to a volume of root's
 
+    @variant
     Scenario Outline: the variant with persistence keeps the streams when the Redis pod is <ended>
       Given a cluster whose new volumes belong to root
       And Redis runs from the variant "persistence"
@@ -248,6 +252,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       And clients keep writing streams
       When Redis is rolled out
       Then never did two Redis serve at once
+      And no acknowledged writes are lost
 
   @BUS-15
   Rule: One replica has no failover

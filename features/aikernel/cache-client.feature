@@ -32,7 +32,7 @@ Feature: What AIKernel's services have of the cache
       When every Redis is frozen
       Then each client waits 5000 ms for an answer, and as long for a connection
 
-    @long
+    @long @variant
     Scenario: hits and misses are told
       Given Redis runs from the variant "catalog-api"
       Then their statistics are published every 60 seconds
@@ -58,6 +58,7 @@ Feature: What AIKernel's services have of the cache
       And things change while every client reads them
       Then every client sees each change within 5 seconds
 
+    @variant
     Scenario: things change while the master is lost
       Given Redis runs from the variant "catalog-api"
       And every client uses the cache

@@ -58,6 +58,7 @@ Feature: Redis as the distributed cache of AIKernel
         | lost                             | fault  |
         | the master's container is killed | killed |
 
+      @variant
       Examples:
         | lost                                 | fault         |
         | the master's container is terminated | terminated    |
@@ -65,6 +66,7 @@ Feature: Redis as the distributed cache of AIKernel
         | the master's pod is deleted          | deleted       |
         | the master's pod is deleted by force | force-deleted |
 
+    @variant
     Scenario: the new master dies as well, while the first one comes back
       Given Redis runs
       And clients keep writing keys
@@ -75,7 +77,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then another Redis is master within the time that the Sentinels' settings give
       And nothing is lost that the new master acknowledged
 
-    @long @disruptive
+    @long @disruptive @variant
     Scenario: the node that runs the master is lost
       Given Redis runs
       And clients keep writing keys
@@ -96,11 +98,13 @@ Feature: Redis as the distributed cache of AIKernel
       When every link is open again
       Then another Redis is master within the time that the Sentinels' settings give
 
+    @variant
     Scenario: one Sentinel alone misses a master that is healthy
       Given Redis runs
       When one Sentinel is cut off from the healthy master
       Then the same Redis stays master for twice as long as a failover takes
 
+    @variant
     Scenario: a replica and its Sentinel are cut off from all others
       Given Redis runs
       And clients keep writing keys
@@ -120,6 +124,7 @@ Feature: Redis as the distributed cache of AIKernel
       When the master stands still for half of the time after which it counts as down
       Then the same Redis stays master for twice as long as a failover takes
 
+    @variant
     Scenario: packets are lost on their way
       Given Redis runs
       And clients keep writing keys
@@ -159,6 +164,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then one Redis is master and 2 follow it
       And nothing is lost that the new master acknowledged
 
+    @variant
     Scenario: it leaves the Service
       Given Redis runs
       When the master is isolated
@@ -196,7 +202,7 @@ Feature: Redis as the distributed cache of AIKernel
       Given the manifests
       Then the manifests ask to spread the Redis pods
 
-    @disruptive
+    @disruptive @variant
     Scenario: too few nodes are left
       Given the rest is only recommended
       When only 2 nodes take pods
@@ -215,14 +221,14 @@ Feature: Redis as the distributed cache of AIKernel
       Then no other Redis may be evicted while it is away
       And one Redis is master and 2 follow it
 
-    @long @disruptive
+    @long @disruptive @variant
     Scenario: all nodes are drained, and the data stays
       Given Redis runs
       And clients have written keys
       When the nodes that run Redis are drained, one after the other
       Then no acknowledged writes are lost
 
-    @long @disruptive
+    @long @disruptive @variant
     Scenario: all nodes are drained, as for an upgrade
       Given Redis runs
       And clients keep writing keys
@@ -261,7 +267,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then one Redis is master and 2 follow it
       And no acknowledged writes are lost
 
-    @disruptive
+    @disruptive @variant
     Scenario: the same without persistence
       Given Redis runs from the variant "no-persistence"
       And clients have written keys
@@ -269,11 +275,12 @@ Feature: Redis as the distributed cache of AIKernel
       Then one Redis is master and 2 follow it
       And all acknowledged writes are lost
 
+    @variant
     Scenario: each write can be on disk before its answer
       Given Redis runs from the variant "appendfsync-always"
       Then Redis answers CONFIG GET "appendfsync" with "always"
 
-    @long @disruptive
+    @long @disruptive @variant
     Scenario: with appendfsync always a power cut loses nothing
       Given the power can be cut
       And Redis runs from the variant "appendfsync-always"
@@ -294,12 +301,14 @@ Feature: Redis as the distributed cache of AIKernel
       And the password lies in a file that others cannot read
       And the password is no placeholder
 
+    @variant
     Scenario: it is generated as the document says
       Given Redis runs with a base64 password
       Then one Redis is master and 2 follow it
       And the rest is only recommended
       And each exporter says that its Redis is up
 
+    @variant
     Scenario: it may be anything
       Given the rest is only recommended
       And Redis runs with a password full of special characters
@@ -324,7 +333,7 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: TLS can be turned on
     Section "TLS/SSL". Its Secret holds no authority's certificate, by which each Redis knows whom it follows.
 
-    @long @if:reference
+    @long @if:reference @variant
     Scenario: with the document's Secret alone it does not start
       Given a certificate for Redis lies in "path/to/cert.pem", and its key in "path/to/key.pem"
       When the document's commands are carried out
@@ -338,7 +347,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then Redis does not start, and says "tls-ca-cert-file or tls-ca-cert-dir must be specified"
       And this refutes the document: "a certificate and a key are not enough for TLS; Redis also needs a CA certificate"
 
-    @long @if:runbook:tls
+    @long @if:runbook:tls @variant
     Scenario: the runbook's way keeps the data
       Given Redis runs
       And clients have written keys
@@ -353,6 +362,7 @@ Feature: Redis as the distributed cache of AIKernel
       And no Redis and no Sentinel answers without TLS
       And each exporter says that its Redis is up
 
+    @variant
     Scenario: the master dies
       Given Redis has a certificate
       And Redis runs from the variant "tls"
@@ -396,7 +406,7 @@ Feature: Redis as the distributed cache of AIKernel
       And their quorum is a majority of the Sentinels
       And the budget keeps a majority of 5 available
 
-    @long @if:runbook:scale-to-five @if:runbook:scale-to-three
+    @long @if:runbook:scale-to-five @if:runbook:scale-to-three @variant
     Scenario: the runbook's way to five, and back
       Given a cluster with 5 nodes
       And Redis runs
@@ -462,7 +472,7 @@ Feature: Redis as the distributed cache of AIKernel
       Then another Redis is master within the time that the Sentinels' settings give
       And nothing is lost that the new master acknowledged
 
-    @if:runbook:failover
+    @if:runbook:failover @variant
     Scenario: the runbook's way loses nothing
       Given Redis runs
       And clients keep writing keys
@@ -486,7 +496,7 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: The tuning snippets do what they say
     Section "Performance Tuning".
 
-    @if:reference
+    @if:reference @variant
     Scenario: pasted as they are, they keep Redis from starting
       Behind a setting a comment is taken for more values.
 
@@ -521,6 +531,7 @@ Feature: Redis as the distributed cache of AIKernel
         | allkeys-lru |
         | allkeys-lfu |
 
+    @variant
     Scenario: the append-only file does not grow for ever
       Given Redis runs with these settings
         """

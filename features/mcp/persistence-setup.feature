@@ -67,6 +67,7 @@ Feature: Redis persistence for the MCP servers
       And Redis is ready within 60 seconds
       And clients reach Redis through a Service
 
+    @variant
     Scenario: the claim may come after the Deployment
       When the manifests are applied without the claim "redis-data-pvc"
       Then the Redis pod waits for its claim
@@ -91,6 +92,7 @@ Feature: Redis persistence for the MCP servers
         | deleted |
         | killed  |
 
+    @variant
     Scenario: a rollout never runs two Redis on the claim
       Given Redis runs
       And tenants keep registering
@@ -98,7 +100,7 @@ Feature: Redis persistence for the MCP servers
       Then never did two Redis serve at once
       And no acknowledged writes are lost
 
-    @long @disruptive
+    @long @disruptive @variant
     Scenario: the node that runs Redis is lost and comes back
       Storage is bound to its node, as it is on most clusters' default class: the replacement waits for the node.
 
@@ -110,7 +112,7 @@ Feature: Redis persistence for the MCP servers
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
-    @disruptive
+    @disruptive @variant
     Scenario: the node that runs Redis is drained, as for an upgrade, and takes pods again
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
@@ -131,6 +133,7 @@ Feature: Redis persistence for the MCP servers
       Then Redis is ready within 60 seconds
       And all acknowledged writes are lost
 
+    @variant
     Scenario: a mere restart of the container keeps it
       Given Redis runs from the variant "emptydir"
       And clients have written tenants to databases 0, 1 and 2
@@ -285,6 +288,7 @@ Feature: Redis persistence for the MCP servers
   Rule: A backup by redis-cli --rdb can be brought back
     Section "Best Practices", "Backup Strategy". The document says how to save and not how to restore.
 
+    @variant
     Scenario Outline: a dump laid into the data directory is ignored while the append-only file is on, and the pod is <ended>
       Deleted in order, Redis saves its empty memory over the dump; killed, it leaves the dump there and does not read it.
 

@@ -31,6 +31,7 @@ Feature: Where MCP servers keep their tenants
       When the tenant "acme" is registered at the "MCP" server
       Then the "MCP" server has stored the tenant "acme" in its own database
 
+    @variant
     Scenario: Kubernetes has a REDIS_PORT of its own
       Given Redis runs
       Then no server depends on the default of REDIS_PORT
@@ -112,6 +113,7 @@ Feature: Where MCP servers keep their tenants
       When Redis is there again
       Then the "MCP" server stores new tenants again within 40 seconds
 
+    @variant
     Scenario: tenants of the environment need no Redis
       Given Redis runs
       When Redis is away
@@ -132,6 +134,7 @@ Feature: Where MCP servers keep their tenants
       Given Redis runs from the variant "compose"
       Then no two servers share a database
 
+    @variant
     Scenario: docker-compose down, then up
       A restart keeps what Redis has even without a volume. Here every container is replaced.
 

@@ -75,11 +75,11 @@ impl LimitFlags {
 /// Whether the tested manifests, or the file with the workload of this Redis, are at or below `path`.
 fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
     let is_below = |file: &Path| matches!((file.canonicalize(), path.canonicalize()), (Ok(file), Ok(path)) if file.starts_with(&path));
-    session.subjects.all.iter().filter(|subject| subject.system.name == system).any(|subject| {
+    session.subjects.all.iter().zip(&session.manifests).filter(|(subject, _)| subject.system.name == system).any(|(subject, manifests)| {
         is_below(&subject.system.manifests)
             || session.subjects.same.get(system).is_some_and(|same| same.iter().any(|overlay| is_below(overlay.path())))
-            || session
-                .wait_for(subject.manifests())
+            || manifests
+                .as_ref()
                 .is_ok_and(|set| set.objects.iter().any(|object| object.key().to_string() == redis && is_below(&object.place.file)))
     })
 }

@@ -1,5 +1,6 @@
 //! Parses the command line and chooses the exit code; it decides nothing about guarantees.
 
+pub(crate) mod cargo_test;
 mod charts;
 mod check;
 mod clean;

@@ -7,11 +7,11 @@ use super::{
     what::What,
 };
 use crate::{
-    case::{Case, Provider, operators},
+    case::{Case, Provider, Rendered, operators},
     config::Config,
     evidence::{Clock, Store, run_id},
     report::{Event, Purpose, Run, same_redis},
-    run::{Keeping, Kept, Runner},
+    run::{Keeping, Kept, OnResult, Runner},
     selection::Subjects,
     time::rfc3339,
     verdict::{ScenarioResult, Verdict},
@@ -30,6 +30,8 @@ pub(super) struct Session {
     pub(super) id: String,
     pub(super) clock: Clock,
     pub(super) subjects: Subjects,
+    /// The manifests of each subject.
+    pub(super) manifests: Vec<Rendered>,
     runner: Runner,
     runtime: Runtime,
     progress: Option<JoinHandle<()>>,
@@ -61,12 +63,14 @@ impl Session {
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
-        let mut session = Self { id, clock, subjects: Subjects::default(), runner, runtime, progress: Some(progress), cancel };
+        let mut session =
+            Self { id, clock, subjects: Subjects::default(), manifests: Vec::new(), runner, runtime, progress: Some(progress), cancel };
         if let Err(problem) = session.read_manifests(what, config).and_then(|()| session.prepare(what)) {
             // The progress thread uses the runtime, which ends with the session.
             session.finish();
             return Err(problem);
         }
+        session.manifests = session.subjects.all.iter().map(|subject| session.wait_for(subject.manifests())).collect();
         Ok(session)
     }
 
@@ -114,13 +118,18 @@ impl Session {
 
     /// Tries the cases, and gives their results in the same order.
     pub(super) fn try_cases(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
+        self.try_cases_reporting(purpose, cases, &mut |_, _| {})
+    }
+
+    /// The same, and passes each result to `finished` as it comes. It must not call [`Self::wait_for`].
+    pub(super) fn try_cases_reporting(&self, purpose: Purpose, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
         if self.subjects.all.is_empty() {
             return Vec::new();
         }
         let selected = cases.iter().map(|case| case.guarantee.clone()).collect();
         let started = Event::RunStarted { run_id: self.id.clone(), purpose, selected, jobs: self.runner.jobs };
         send(&self.runner.events, started);
-        LocalSet::new().block_on(&self.runtime, self.runner.run(cases))
+        LocalSet::new().block_on(&self.runtime, self.runner.run_reporting(cases, finished))
     }
 
     /// Lets everything go on for a moment before something is broken, so that viewers see the difference.

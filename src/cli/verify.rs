@@ -1,7 +1,9 @@
 //! `verify`: holds promises against manifests and reports what became of each.
 
 use super::{
-    Arguments, Problem, events, keep,
+    Arguments, Problem,
+    cargo_test::{Plan, TestFlags},
+    events, keep,
     limits::{self, LimitFlags},
     output::{print, print_error},
     progress::shown,
@@ -16,10 +18,11 @@ use crate::{
     report::{FORMATS, Format, Purpose, Run, Style, nearby},
     rules,
     run::Keeping,
-    selection::Choice,
+    selection::{Choice, Subjects},
     spec::{Scenario, Tags},
-    verdict::{Exit, Verdict, survival::Event},
+    verdict::{Exit, ScenarioResult, Verdict, survival::Event},
 };
+use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
 use std::{io, path::PathBuf};
@@ -104,6 +107,9 @@ pub(super) struct Verify {
     /// Also show every remark, the table of each deployment, and what was measured for the guarantees that hold.
     #[arg(short, long)]
     verbose: bool,
+
+    #[command(flatten)]
+    pub(super) tests: TestFlags,
 }
 
 fn size(text: &str) -> Result<ByteSize, &'static str> {
@@ -121,7 +127,7 @@ fn crowded(verdict: &Verdict) -> Option<String> {
 impl Verify {
     /// What is tested, with the manifests of `--from`.
     fn what(&self, config: &Config) -> What {
-        let mut what = self.what.or_here(config);
+        let mut what = if self.tests.is_cargo_test { self.what.or_configured(config) } else { self.what.or_here(config) };
         what.old = self.from.clone().map(|path| OldManifests { path, is_supplied: self.from_supplied });
         what
     }
@@ -170,32 +176,21 @@ impl Verify {
         config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
         let what = self.what(&config);
-        let selection = what.selection();
         let mut session = Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
-        let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
-        let cases = Case::of(&session.subjects.all, repeat, |guarantee, scenario| {
-            self.takes_scenario(guarantee, scenario, &config)
-                && selection.takes(guarantee)
-                && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
+        let mut cases = session.wait_for(self.cases(&session.subjects, &config));
+        let mut plan = Plan::select(&self.tests, &what.place, &mut cases);
+        let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
+            let is_its_event = |event| cases[index].event() == Some(event);
+            // Only the whole run can leave a limit unmeasured.
+            let judge = |scenarios| Run { unmeasured: None, ..self.judge(arguments, &config, &session, scenarios, is_its_event) };
+            if let Err(error) = plan.record(index, result, judge) {
+                print_error(&format!("error: the test program takes no more results: {error}"));
+                session.cancel.cancel();
+            }
         });
-        let cases = session.wait_for(Case::for_each_redis(cases));
-        // An event that was asked for gets an answer, even if it cannot happen.
-        let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
-        let (asked, others) = cases.into_iter().partition::<Vec<_>, _>(|case| case.event().is_some_and(is_named));
-        let cases = [asked, session.wait_for(Case::applicable(others))].concat();
-        let scenarios = session.try_cases(Purpose::Verify, &cases);
-        let mut verdict = session.verdict(scenarios);
-        if !config.all_findings {
-            rules::fold_losses(&mut verdict);
-        }
-        for subject in &session.subjects.all {
-            verdict.add_untested(&subject.system.name, subject.untested());
-        }
-        verdict.remarks.extend(crowded(&verdict));
-        let took = session.finish();
-        let mut run = session.run(&what, arguments.config.as_deref(), took, verdict);
-        (run.strict, run.required) = (self.strict, self.required.clone());
-        run.limited_by.extend(self.selection());
+        session.finish();
+        let mut run =
+            self.judge(arguments, &config, &session, scenarios, |event| self.allows(event) && !plan.skipped_events.contains(&event));
         if self.from.is_some()
             && run.unmeasured.is_none()
             && self.takes_defaults()
@@ -203,9 +198,8 @@ impl Verify {
         {
             run.unmeasured = Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
         }
-        self.limits.enforce(&mut run, &session, &config, |event| self.allows(event));
-        let sizes = [("--data-size", self.data_size), ("--data-budget", self.data_budget)];
-        run.chosen_by.extend(sizes.into_iter().filter_map(|(flag, size)| Some([flag.to_owned(), size?.as_u64().to_string()])).flatten());
+        // A filter may have left out all that a limit applies to.
+        run.unmeasured.take_if(|_| !plan.skipped_events.is_empty());
         let reported = self.report(&run, arguments);
         if reported.is_ok() && !session.subjects.all.is_empty() {
             print_error(&format!("evidence: {}", nearby(session.folder())));
@@ -214,6 +208,63 @@ impl Verify {
             }
         }
         session.close().and(reported).map(|()| run.exit().exit)
+    }
+
+    /// The cases that a run would try. It starts nothing.
+    pub(super) fn planned_cases(&self, arguments: &Arguments) -> Result<Vec<Case>, Problem> {
+        let config = arguments.config()?;
+        let spare = tempfile::tempdir().context("no temporary folder can be created")?;
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+        let subjects = runtime.block_on(Box::pin(self.what(&config).selection().subjects(&config, spare.path())))?;
+        let cases = runtime.block_on(self.cases(&subjects, &config));
+        let reason = match subjects.without_redis.join("; ") {
+            reason if !reason.is_empty() => reason,
+            _ if cases.is_empty() => "the arguments select no scenario".to_owned(),
+            _ => return Ok(cases),
+        };
+        Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) })
+    }
+
+    async fn cases(&self, subjects: &Subjects, config: &Config) -> Vec<Case> {
+        let selection = self.what.selection();
+        let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
+        let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
+            self.takes_scenario(guarantee, scenario, config)
+                && selection.takes(guarantee)
+                && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
+        });
+        let cases = Case::for_each_redis(cases).await;
+        // An event that was asked for gets an answer, even if it cannot happen.
+        let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
+        let (asked, others) = cases.into_iter().partition::<Vec<_>, _>(|case| case.event().is_some_and(is_named));
+        [asked, Case::applicable(others).await].concat()
+    }
+
+    /// The run that these scenarios make, held to the limits. Only the `selected` events can be required.
+    fn judge(
+        &self,
+        arguments: &Arguments,
+        config: &Config,
+        session: &Session,
+        scenarios: Vec<ScenarioResult>,
+        selected: impl Fn(Event) -> bool,
+    ) -> Run {
+        let mut verdict = session.verdict(scenarios);
+        if !config.all_findings {
+            rules::fold_losses(&mut verdict);
+        }
+        for subject in &session.subjects.all {
+            verdict.add_untested(&subject.system.name, subject.untested());
+        }
+        verdict.remarks.extend(crowded(&verdict));
+        let mut run = session.run(&self.what(config), arguments.config.as_deref(), session.clock.elapsed(), verdict);
+        (run.strict, run.required) = (self.strict, self.required.iter().copied().filter(|event| selected(*event)).collect());
+        run.limited_by.extend(self.selection());
+        self.limits.enforce(&mut run, session, config, selected);
+        let sizes = [("--data-size", self.data_size), ("--data-budget", self.data_budget)];
+        run.chosen_by.extend(sizes.into_iter().filter_map(|(flag, size)| Some([flag.to_owned(), size?.as_u64().to_string()])).flatten());
+        run
     }
 
     /// The arguments that choose some of the scenarios, written for a shell.

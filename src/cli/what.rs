@@ -4,6 +4,7 @@ use super::{charts::ChartFlags, target::Place};
 use crate::{case::OldManifests, config::Config, manifest::STANDARD_INPUT, selection::Selection, spec::BUILT_IN};
 use clap::Args;
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     path::{Path, PathBuf},
     thread::available_parallelism,
@@ -96,6 +97,20 @@ impl What {
     pub(super) fn or_here(&self, config: &Config) -> Self {
         let is_open = self.names.is_empty() && self.manifests.is_none() && config.systems.is_empty();
         Self { names: if is_open { vec![".".into()] } else { self.names.clone() }, ..self.clone() }
+    }
+
+    /// The same for all systems and paths of the config file, if it names nothing.
+    pub(super) fn or_configured(&self, config: &Config) -> Self {
+        if !self.names.is_empty() || self.manifests.is_some() {
+            return self.clone();
+        }
+        let paths = config.limits.keys().chain(config.systems.values().map(|system| &system.manifests));
+        let paths: BTreeMap<PathBuf, &PathBuf> = paths.map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path)).collect();
+        let outermost = paths.iter().filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
+        let is_system = |name: &str| config.systems.contains_key(name) || BUILT_IN.iter().any(|(system, _)| *system == name);
+        let paths =
+            outermost.map(|(_, path)| path.display().to_string()).map(|path| if is_system(&path) { format!("./{path}") } else { path });
+        self.with_names(config.systems.keys().cloned().chain(paths).collect()).or_here(config)
     }
 
     pub(super) fn selection(&self) -> Selection {

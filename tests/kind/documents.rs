@@ -1,24 +1,16 @@
-//! Every document that has features holds, as it does on this machine.
+//! A run of guarantees leaves nothing on a cluster that it does not delete.
 
 use crate::{
     cluster::{Cluster, report},
     report::outcomes,
 };
 
-/// Of the cache those promises that rest on what a real cluster does: names, placement, links, policies. All of them take twenty minutes,
-/// since three Redis start for each; `ci/parity/run` tries them.
-const OF_THE_CACHE: &[&str] = &["HA-1", "HA-2", "HA-3", "HA-8", "HA-15"];
+/// They create claims, storage classes and packet filters, and stop nodes.
+const GUARANTEES: [&str; 5] = ["MCP-P5", "MCP-P12", "BUS-14", "HA-8", "HA-15"];
 
 pub(crate) fn hold(cluster: &Cluster) {
-    all_hold(cluster, &["mcp", "agentsmith"], 44);
-    let mut of_the_cache = vec!["aikernel"];
-    OF_THE_CACHE.iter().for_each(|guarantee| of_the_cache.extend(["--guarantee", guarantee]));
-    all_hold(cluster, &of_the_cache, OF_THE_CACHE.len());
-}
-
-/// For every change. Each further system would cost minutes, to load its images.
-pub(crate) fn a_failover_holds(cluster: &Cluster) {
-    all_hold(cluster, &["aikernel", "--tags", "@HA-4 and @killed"], 1);
+    let chosen = GUARANTEES.map(|guarantee| ["--guarantee", guarantee]);
+    all_hold(cluster, &[&["mcp", "agentsmith", "aikernel"], chosen.as_flattened()].concat(), GUARANTEES.len());
 }
 
 fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {

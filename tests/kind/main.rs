@@ -1,4 +1,4 @@
-//! The lane on kind: the same features on a real cluster, what killed runs leave and how it is mended, and clusters that existed before.
+//! Our own tests on kind, which `--ignored` runs: what killed runs leave and how it is mended, and clusters that existed before.
 //!
 //! Needs Docker and kind; where kind cannot pull its nodes' image, `REDIS_CONFORMANCE_NODE_IMAGE` names it. Nearly all tests share one
 //! cluster, one after the other, and have a `main` of their own so that it is deleted whatever becomes of them.
@@ -35,9 +35,8 @@ enum Place {
 }
 use Place::{Common, Own};
 
-/// The whole lane. `ci/run` leaves it out by the beginning that these names share.
 const ALL: &[Test] = &[
-    ("on_kind::the_documents_hold_and_nothing_is_left", Common(documents::hold)),
+    ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     ("on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken", Own(alone::keeps_its_node)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),
     ("on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for", Common(existing::is_used)),
@@ -51,11 +50,6 @@ const ALL: &[Test] = &[
     ("on_kind::an_operator_that_does_not_work_gives_no_verdict", Common(operator::does_not_work)),
     ("on_kind::an_operator_of_a_killed_run_is_cleaned_up", Common(operator::is_cleaned_up)),
     ("on_kind::an_operator_rolls_out_the_change_that_gate_tests", Common(operator::is_gated)),
-];
-
-/// What `--ignored` runs.
-const IGNORED: &[Test] = &[
-    ("on_kind::a_short_failover", Common(documents::a_failover_holds)),
     ("on_kind::a_run_that_is_killed_during_any_other_fault_is_mended", Common(killed::during_any_other_fault)),
     ("on_kind::from_event_to_step", Common(measures::from_event_to_step)),
 ];
@@ -84,6 +78,6 @@ fn main() -> ExitCode {
             }
         })
     };
-    let trials = ALL.iter().map(trial).chain(IGNORED.iter().map(|test| trial(test).with_ignored_flag(true)));
+    let trials = ALL.iter().map(|test| trial(test).with_ignored_flag(true));
     libtest_mimic::run(&options, trials.collect()).exit_code()
 }

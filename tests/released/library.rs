@@ -13,6 +13,12 @@ fn the_program_can_still_be_built_into_another() {
     let _main: fn() -> ExitCode = cli::main;
 }
 
+#[test]
+fn a_test_program_still_has_its_entry_point() {
+    // `tests/team.rs` pins the names and the results of its tests.
+    let _main: fn(&[&str]) -> ExitCode = redis_conformance::cargo_test;
+}
+
 #[tokio::test]
 async fn manifests_are_still_read_with_their_places() {
     let path = shop::files().join("manifests/shop.yaml");

@@ -38,6 +38,10 @@ struct State {
     cluster: OnceCell<Arc<Cluster>>,
 }
 
+pub(super) fn maker(place: &Place) -> Maker {
+    if place.target == "k3d" { Maker::K3d } else { Maker::Kind }
+}
+
 impl Shared {
     pub(super) fn new(place: &Place, config: &Config, keep: bool) -> Self {
         Self { place: place.clone(), keep, programs: Programs::configured(&config.images), state: OnceCell::new() }
@@ -59,8 +63,7 @@ impl Shared {
         let own = || format!("redis-conformance-{}", run.rsplit_once('-').map_or(run, |(_, last)| last));
         let name = self.place.cluster_name.clone().unwrap_or_else(own);
         let folder = folder.to_path_buf();
-        let maker = if self.place.target == "k3d" { Maker::K3d } else { Maker::Kind };
-        Ok(Arc::new(Made::named(maker, name, self.keep, folder)?))
+        Ok(Arc::new(Made::named(maker(&self.place), name, self.keep, folder)?))
     }
 
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
@@ -93,6 +96,11 @@ impl Provider for Shared {
 
     async fn operator_log(&self) -> Result<Option<String>, TargetError> {
         self.cluster()?.operator_log().await
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let stand_ins = self.cluster().map(|cluster| cluster.stand_ins()).unwrap_or_default();
+        stand_ins.iter().map(|image| format!("{image} cannot be pulled: programs of this machine run in its place")).collect()
     }
 
     fn is_shared(&self) -> bool {

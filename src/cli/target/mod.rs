@@ -67,6 +67,23 @@ fn known(name: &str) -> Result<String, String> {
     }
 }
 
+/// The targets that have cargo tests: those of this build that need no further flag.
+pub(super) fn of_cargo_test() -> Vec<&'static str> {
+    let has_tests = |name: &&str| known(name).is_ok() && *name != "cluster" && (*name != "local" || cfg!(target_os = "linux"));
+    TARGETS.iter().map(|(name, _)| *name).filter(has_tests).collect()
+}
+
+/// Fails within seconds if the target lacks a program or a running Docker.
+pub(super) fn check(place: &Place) -> anyhow::Result<()> {
+    match place.target.as_str() {
+        #[cfg(feature = "docker")]
+        "docker" => Ok(crate::target::docker::check()?),
+        #[cfg(feature = "kube")]
+        "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(cluster::maker(place).check()),
+        _ => Ok(()),
+    }
+}
+
 impl Place {
     /// The arguments that lead to the same place; none to this machine, which is where a run happens if nobody says otherwise. A cluster
     /// that was made for the run is gone, and another is made for the next.

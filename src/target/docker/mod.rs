@@ -10,7 +10,10 @@ use container::Container;
 pub use error::DockerError;
 use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
 pub use sweep::sweep;
-use testcontainers::{bollard::Docker, core::client::docker_client_instance};
+use testcontainers::{
+    bollard::{Docker, errors::Error, query_parameters::RemoveImageOptionsBuilder},
+    core::client::docker_client_instance,
+};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The label of our containers.
@@ -46,11 +49,32 @@ pub fn container() -> Option<String> {
 /// # Errors
 /// [`DockerError`] with the remedy.
 pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
+    run_in(&image(), container_command)
+}
+
+/// The same in an image that is built for this run. A test program changes without getting a new version.
+pub(crate) fn run_in_new_image(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
+    let image = format!("{NODE_IMAGE}:cargo-test");
+    runtime()?.block_on(async {
+        match connect().await?.remove_image(&image, Some(RemoveImageOptionsBuilder::new().force(true).build()), None).await {
+            Ok(_) | Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(()),
+            Err(error) => Err(DockerError::of("to remove the image of the last test run", error)),
+        }
+    })?;
+    run_in(&image, container_command)
+}
+
+/// Fails if Docker does not answer.
+pub(crate) fn check() -> Result<(), DockerError> {
+    runtime()?.block_on(connect()).map(drop)
+}
+
+fn run_in(image: &str, container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
     runtime()?.block_on(async {
         let mut signals = Signals::listen()?;
         let prepared = async {
             let docker = connect().await?;
-            let container = Container::start(docker, &image()).await?;
+            let container = Container::start(docker, image).await?;
             let images = container.images(&container_command.images).await?;
             container.bring(files::pack(&container_command.reads, &container_command.input, images)?).await?;
             Ok::<_, DockerError>(container)

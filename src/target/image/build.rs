@@ -1,11 +1,11 @@
 //! Builds the image with this program when Docker lacks it.
 
-use super::{NODE_IMAGE, Programs, archive};
+use super::{Image, NODE_IMAGE, Programs, archive};
 use anyhow::{Context as _, ensure};
 use std::{
     ffi::OsStr,
     io::{self, Write as _},
-    path::Path,
+    path::{Path, PathBuf},
     process::Stdio,
 };
 use tokio::process::Command;
@@ -29,14 +29,20 @@ pub(in crate::target) async fn build(name: &str) -> anyhow::Result<()> {
         return docker(&["build", "--tag", name], source.as_os_str()).await;
     };
     writeln!(io::stderr(), "building the image {name} from the programs of this machine: once, under a minute")?;
-    let busybox = which::which("busybox").ok();
-    let tools = TOOLS.split(' ').filter(|_| busybox.is_none()).filter_map(|tool| Some((tool, which::which(tool).ok()?)));
-    image.programs.extend(tools.flat_map(|(tool, path)| ["/bin", "/usr/bin"].map(|folder| (format!("{folder}/{tool}"), path.clone()))));
+    let busybox = add_tools(&mut image);
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("image.tar");
     let (reference, to) = (name.to_owned(), file.clone());
     tokio::task::spawn_blocking(move || archive::write(&image, &reference, busybox.as_deref(), &to)).await??;
     docker(&["load", "--quiet", "--input"], file.as_os_str()).await
+}
+
+/// Returns the busybox that gives the image its shell and tools. Without one, adds the tools of this machine to the image.
+pub(in crate::target) fn add_tools(image: &mut Image) -> Option<PathBuf> {
+    let busybox = which::which("busybox").ok();
+    let tools = TOOLS.split(' ').filter(|_| busybox.is_none()).filter_map(|tool| Some((tool, which::which(tool).ok()?)));
+    image.programs.extend(tools.flat_map(|(tool, path)| ["/bin", "/usr/bin"].map(|folder| (format!("{folder}/{tool}"), path.clone()))));
+    busybox
 }
 
 /// Its output is progress: standard output is for the report.

@@ -97,6 +97,7 @@ pub struct Cluster {
     pub(super) programs: Programs,
     /// By name and pull policy.
     pub(super) images: Mutex<BTreeMap<(String, String), Found>>,
+    pub(super) stand_ins: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
     pub(super) probed: OnceCell<Probed>,
     pub(super) policies: OnceCell<Tried>,
@@ -151,6 +152,7 @@ pub async fn reach(source: Arc<dyn Source>, run: &str, programs: Programs, journ
         has_observer,
         programs,
         images: Mutex::default(),
+        stand_ins: Mutex::default(),
         journal,
         probed: OnceCell::new(),
         policies: OnceCell::new(),

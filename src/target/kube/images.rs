@@ -8,7 +8,10 @@ use super::{
 };
 use crate::{
     manifest::{Object, Place},
-    target::{TargetError, image::Programs},
+    target::{
+        TargetError,
+        image::{Programs, is_without_registries},
+    },
     wait::Look,
 };
 use serde_json::{Value, json};
@@ -37,14 +40,30 @@ impl Cluster {
         if self.given.nodes.is_none() {
             return Ok(self.try_image(image, policy).await?.map(|()| None));
         }
-        // Redis and its exporter never have a stand-in on a cluster.
+        // A published image is pulled first.
         let stand_in = self.programs.image(image).ok().filter(|_| !Programs::is_published(image));
         let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
         let failed = |error| broken(format!("bringing image {image} to the cluster"), error);
         if fixture.is_some() && Programs::may_be_own_server(image) && self.source.bring(image, None).await.map_err(failed)?.is_ok() {
             return Ok(Ok(None));
         }
-        Ok(self.source.bring(image, stand_in).await.map_err(failed)?.map(|()| fixture))
+        let brought = self.source.bring(image, stand_in).await.map_err(failed)?;
+        // On a cluster, no other version of Redis stands in.
+        if brought.is_err()
+            && is_without_registries()
+            && cfg!(target_os = "linux")
+            && self.programs.replacement(image).is_none()
+            && let Ok(stand_in) = self.programs.image(image)
+        {
+            self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
+            return Ok(self.source.bring(image, Some(stand_in)).await.map_err(failed)?.map(|()| None));
+        }
+        Ok(brought.map(|()| fixture))
+    }
+
+    /// The published images that were made from programs of this machine.
+    pub(crate) fn stand_ins(&self) -> Vec<String> {
+        self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     async fn try_image(&self, image: &str, policy: &str) -> Result<Result<(), String>, TargetError> {

@@ -4,8 +4,9 @@ use crate::{
     manifest::ImageRef,
     target::{
         image::{
-            CLIENT_IMAGE, Image,
+            CLIENT_IMAGE, Image, Programs,
             archive::{self, Archived},
+            build::add_tools,
         },
         kube::{
             access::Access,
@@ -47,6 +48,13 @@ pub enum Maker {
     Kind,
     /// <https://k3d.io/stable/usage/commands/>
     K3d,
+}
+
+impl Maker {
+    /// Fails if the tool or Docker is not installed, or Docker does not answer.
+    pub(crate) async fn check(self) -> anyhow::Result<()> {
+        Made::named(self, String::new(), false, PathBuf::new())?.check_docker().await
+    }
 }
 
 /// A tool and its command lines, in which `NAME` stands for the cluster's name, and `CONFIG`, `KUBECONFIG` and `IMAGE` for what they say.
@@ -119,6 +127,12 @@ impl Made {
         };
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
         Ok(Self { tool, program, docker, name, keep, folder, debt: Mutex::default() })
+    }
+
+    async fn check_docker(&self) -> anyhow::Result<()> {
+        let asked = self.docker.run(&["version", "--format", "{{.Server.Version}}"], TIMEOUT).await;
+        asked.with_context(|| format!("Docker does not answer; start it with {}", crate::remedy::START_DOCKER))?;
+        Ok(())
     }
 
     fn kubeconfig(&self) -> PathBuf {
@@ -217,8 +231,7 @@ impl Made {
 #[async_trait]
 impl Source for Made {
     async fn get(&self, journal: &Journal) -> anyhow::Result<Given> {
-        let asked = self.docker.run(&["version", "--format", "{{.Server.Version}}"], TIMEOUT).await;
-        asked.context("Docker does not answer; start it")?;
+        self.check_docker().await?;
         let there = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
         let kubeconfig = self.kubeconfig();
         if !there.lines().any(|line| line.split_whitespace().next() == Some(&self.name)) {
@@ -243,11 +256,13 @@ impl Source for Made {
                 crate::target::image::build::build(&node).await.with_context(|| format!("the image {node} cannot be built"))?;
             }
             self.docker.run(&["tag", &node, image], TIMEOUT).await?;
-        } else if let Some(stand_in) = stand_in {
+        } else if let Some(mut stand_in) = stand_in {
+            // Probes and scripts expect the shell of a published image.
+            let busybox = Programs::is_published(image).then(|| add_tools(&mut stand_in)).flatten();
             let folder = tempfile::tempdir()?;
             let file = folder.path().join("image.tar");
             let (reference, to) = (image.to_owned(), file.clone());
-            let written = tokio::task::spawn_blocking(move || archive::write(&stand_in, &reference, None, &to)).await??;
+            let written = tokio::task::spawn_blocking(move || archive::write(&stand_in, &reference, busybox.as_deref(), &to)).await??;
             return self.load(&file, &written).await.map(Ok);
         }
         let reference = ImageRef::parse(image);

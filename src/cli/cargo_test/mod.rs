@@ -1,0 +1,109 @@
+//! Guarantees and events as tests of `cargo test`. One `verify` for each target serves all its tests.
+
+mod child;
+mod outcome;
+mod plan;
+
+use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, target};
+use crate::verdict::Exit;
+use anyhow::Context as _;
+use child::TargetRun;
+use libtest_mimic::{Completion, Trial};
+use outcome::TestOutcome;
+pub(super) use plan::{Plan, TestFlags};
+use std::{collections::BTreeMap, env, ffi::OsString, path::Path, process::ExitCode, sync::mpsc, thread};
+
+/// Started under this name, a test program is the command-line program.
+const PROGRAM: &str = "redis-conformance";
+
+/// The `main` of a test program in which each guarantee and each event is a test.
+///
+/// Add a test without Cargo's harness to `Cargo.toml`:
+///
+/// ```toml
+/// [[test]]
+/// name = "redis"
+/// harness = false
+/// ```
+///
+/// This is all of `tests/redis.rs`:
+///
+/// ```no_run
+/// fn main() -> std::process::ExitCode {
+///     redis_conformance::cargo_test(&[])
+/// }
+/// ```
+///
+/// The tests come from the `redis-conformance.yaml` beside `Cargo.toml`: the guarantees of its `systems`, such as `local::shop::SHOP-1`, and
+/// the events on its paths, such as `local::k8s::pod-deleted`. The features `docker`, `kind` and `k3d` add the same tests on these targets.
+///
+/// `arguments` are those of `redis-conformance verify`, such as `&["deploy", "--require", "pod-deleted"]`.
+///
+/// Call it first in `main`, before any thread exists: the test program starts itself again for parts of its work.
+#[must_use]
+pub fn cargo_test(arguments: &[&str]) -> ExitCode {
+    if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM)) {
+        return super::main();
+    }
+    hidden::played()
+        .unwrap_or_else(|| run(arguments, &libtest_mimic::Arguments::from_args()).unwrap_or_else(|problem| describe(&problem).into()))
+}
+
+fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCode, Problem> {
+    let has_flag = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
+    let verify_arguments: Vec<String> = ["verify", "--cargo-test"].iter().chain(arguments).map(ToString::to_string).collect();
+    let parsed = parse([OsString::from(PROGRAM)].into_iter().chain(verify_arguments.iter().map(OsString::from)));
+    let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else { return Ok(Exit::Usage.into()) };
+    let what = verify.check(parsed)?;
+    let cases = verify.planned_cases(parsed)?;
+    let targets = if has_flag("--target") { vec![what.place.target.as_str()] } else { target::of_cargo_test() };
+    if targets.is_empty() {
+        return Err(Problem::usage("pods need Linux; enable the feature docker or kind of redis-conformance"));
+    }
+    let (mut trials, mut runs) = (Vec::new(), Vec::new());
+    for name in targets {
+        let place = target::Place { target: name.to_owned(), ..what.place.clone() };
+        let mut run = TargetRun { target: name.to_owned(), arguments: verify_arguments.clone(), waiting: BTreeMap::new() };
+        run.arguments.extend((!has_flag("--target")).then(|| format!("--target={name}")));
+        let jobs = options.test_threads.or_else(|| place.is_local().then(local_jobs)).filter(|_| !has_flag("--jobs"));
+        run.arguments.extend(jobs.map(|jobs| format!("--jobs={}", jobs.clamp(1, 64))));
+        for test in plan::tests(&cases, &place) {
+            let (sender, receiver) = mpsc::channel();
+            let trial = trial(&test.name, receiver).with_ignored_flag(test.is_variant);
+            if options.list || options.is_filtered_out(&trial) || options.is_ignored(&trial) {
+                run.arguments.push(format!("--skip-test={}", test.name));
+            } else {
+                run.waiting.insert(test.name, sender);
+            }
+            trials.push(trial);
+        }
+        if !run.waiting.is_empty() {
+            target::check(&place)
+                .with_context(|| format!("the tests on {name} cannot run; to leave them out, run: cargo test -- --skip {name}::"))?;
+            runs.push(run);
+        }
+    }
+    // Each test only waits for its outcome. With a thread for each, the outcomes appear as they come.
+    let options = libtest_mimic::Arguments { test_threads: Some(trials.len().max(2)), ..options.clone() };
+    let shows_progress = options.nocapture;
+    let runs = thread::spawn(move || runs.into_iter().map(|run| run.execute(shows_progress)).collect::<Vec<_>>());
+    let mut conclusion = libtest_mimic::run(&options, trials);
+    for summary in runs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+        summary.notes.iter().chain(&summary.failure).for_each(|text| print_error(text));
+        conclusion.num_failed += u64::from(summary.failure.is_some());
+    }
+    Ok(conclusion.exit_code())
+}
+
+/// Fewer pods than for `verify`: a test program is not optimised, and Sentinels must not wait for a processor.
+fn local_jobs() -> usize {
+    6 * thread::available_parallelism().map_or(1, usize::from)
+}
+
+fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
+    Trial::ignorable_test(name, move || match outcome.recv()? {
+        TestOutcome::Passed { .. } => Ok(Completion::Completed),
+        TestOutcome::Incomplete { reason } => Ok(Completion::ignored_with(reason)),
+        TestOutcome::Failed { report } => Err(report.into()),
+    })
+}

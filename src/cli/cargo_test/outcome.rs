@@ -1,0 +1,55 @@
+//! The outcome of one test, and the line in which `verify` sends it to the test program.
+
+use crate::{
+    report::{FORMATS, Run, Style},
+    verdict::{Exit, Outcome},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Message {
+    pub(super) test: String,
+    pub(super) outcome: TestOutcome,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum TestOutcome {
+    /// `notes` are what "ok" would hide: warnings, tolerated losses and second attempts.
+    Passed {
+        notes: Vec<String>,
+    },
+    /// Nothing failed, but the target could not run every scenario.
+    Incomplete {
+        reason: String,
+    },
+    Failed {
+        report: String,
+    },
+}
+
+impl TestOutcome {
+    /// Judges a run that holds only the scenarios of one test.
+    pub(super) fn of(run: &Run, is_variant: bool) -> Self {
+        let (ending, verdict) = (run.exit(), &run.verdict);
+        // The guarantee has a test of its own, so its variants may all be beyond the target.
+        let is_optional =
+            is_variant && !run.strict && verdict.scenarios.iter().all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
+        if ending.exit != Exit::Conformant && !is_optional {
+            let text = FORMATS.iter().filter(|format| format.name == "text");
+            return Self::Failed { report: text.map(|format| (format.render)(run, &Style::PLAIN)).collect() };
+        }
+        let limits = verdict.scenarios.iter().filter_map(|scenario| match &scenario.outcome {
+            Outcome::Unsupported { capability, reason } => Some(format!("{capability}: {}", reason.replace('\n', " "))),
+            _ => None,
+        });
+        if let untested @ 1.. = limits.clone().count() {
+            let limits = Vec::from_iter(limits.collect::<BTreeSet<_>>()).join("; ");
+            return Self::Incomplete { reason: format!("{untested} of {} scenarios not tested: {limits}", verdict.scenarios.len()) };
+        }
+        let tolerated = verdict.events().any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
+        let warnings = verdict.findings().into_iter().map(|reported| format!("{}: {}", reported.finding.label(), reported.finding.text));
+        let retries = verdict.scenarios.iter().flat_map(|scenario| &scenario.retried).map(|reason| format!("ran twice: {reason}"));
+        Self::Passed { notes: tolerated.then_some(ending.reason).into_iter().chain(warnings).chain(retries).collect() }
+    }
+}

@@ -1,0 +1,94 @@
+//! Which test each scenario belongs to, and when a test is complete.
+
+use super::outcome::{Message, TestOutcome};
+use crate::{
+    case::Case,
+    cli::target::Place,
+    report::Run,
+    verdict::{ScenarioResult, survival::Event},
+};
+use clap::Args;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, Write as _},
+};
+
+/// The tag of scenarios that try a guarantee in a further way. On a cluster they form an ignored test.
+const VARIANT: &str = "variant";
+
+// The flags by which a test program starts `verify`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct TestFlags {
+    /// Print the outcome of each test as a line of JSON.
+    #[arg(long = "cargo-test", hide = true)]
+    pub(in crate::cli) is_cargo_test: bool,
+
+    /// Leave out the scenarios of this test.
+    #[arg(long = "skip-test", hide = true, requires = "is_cargo_test")]
+    skipped_tests: Vec<String>,
+}
+
+pub(super) struct Test {
+    pub(super) name: String,
+    pub(super) is_variant: bool,
+}
+
+impl Test {
+    fn of(case: &Case, place: &Place) -> Self {
+        let is_variant = !place.is_local() && case.is_tagged(VARIANT);
+        let id = case.event().map_or(case.guarantee.as_str(), |event| event.name());
+        let suffix = if is_variant { "::variants" } else { "" };
+        Self { name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name), is_variant }
+    }
+}
+
+/// The tests on a target, in the order of the features.
+pub(super) fn tests(cases: &[Case], place: &Place) -> Vec<Test> {
+    let mut seen = BTreeSet::new();
+    cases.iter().map(|case| Test::of(case, place)).filter(|test| seen.insert(test.name.clone())).collect()
+}
+
+/// The tests of one run. It is empty unless a test program started the run.
+#[derive(Default)]
+pub(in crate::cli) struct Plan {
+    /// The test of each case.
+    tests: Vec<Test>,
+    /// By test and case, the results so far.
+    results: BTreeMap<String, BTreeMap<usize, Option<ScenarioResult>>>,
+    /// Events that a filter left out for some path.
+    pub(in crate::cli) skipped_events: BTreeSet<Event>,
+}
+
+impl Plan {
+    /// Removes the cases of skipped tests, and plans the others.
+    pub(in crate::cli) fn select(flags: &TestFlags, place: &Place, cases: &mut Vec<Case>) -> Self {
+        let mut plan = Self::default();
+        if !flags.is_cargo_test {
+            return plan;
+        }
+        let skipped = cases.extract_if(.., |case| flags.skipped_tests.contains(&Test::of(case, place).name));
+        plan.skipped_events = skipped.filter_map(|case| case.event()).collect();
+        plan.tests = cases.iter().map(|case| Test::of(case, place)).collect();
+        for (index, test) in plan.tests.iter().enumerate() {
+            plan.results.entry(test.name.clone()).or_default().insert(index, None);
+        }
+        plan
+    }
+
+    /// Records the result of a case. If that completes its test, prints the outcome of the run that `judge` makes of its scenarios.
+    pub(in crate::cli) fn record(
+        &mut self,
+        index: usize,
+        result: &ScenarioResult,
+        judge: impl FnOnce(Vec<ScenarioResult>) -> Run,
+    ) -> io::Result<()> {
+        let Some(test) = self.tests.get(index) else { return Ok(()) };
+        let results = self.results.entry(test.name.clone()).or_default();
+        results.insert(index, Some(result.clone()));
+        if results.values().any(Option::is_none) {
+            return Ok(());
+        }
+        let outcome = TestOutcome::of(&judge(std::mem::take(results).into_values().flatten().collect()), test.is_variant);
+        writeln!(io::stdout(), "{}", serde_json::to_string(&Message { test: test.name.clone(), outcome })?)
+    }
+}

@@ -1,0 +1,170 @@
+//! `cargo_test` as a team uses it. Under any other name, this program is the team's test program.
+//!
+//! The names of its tests and the tag `@variant` are released.
+
+use libtest_mimic::{Arguments, Trial};
+use std::{
+    env, fs,
+    os::unix::process::CommandExt as _,
+    path::Path,
+    process::{Command, ExitCode},
+};
+use tempfile::TempDir;
+
+const REDIS: &str = include_str!("../ci/bench/redis.yaml");
+const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
+const SYSTEM: &str = "systems: {shop: {features: shop.feature, manifests: k8s}}\n";
+const FEATURE: &str = r#"Feature: Shop
+  @SHOP-1
+  Rule: Baskets survive a restart
+    Scenario: Redis is deleted
+      Given Redis runs
+      And clients have written keys
+      When Redis is deleted
+      Then no acknowledged writes are lost
+
+  @SHOP-2
+  Rule: Part of this needs a larger cluster
+    Scenario: on any cluster
+      Given Redis runs
+      Then Redis answers CONFIG GET "appendonly" with "yes"
+    @variant
+    Scenario: on a large one
+      Given a cluster with 99 nodes
+      And Redis runs
+      Then Redis answers CONFIG GET "appendonly" with "yes"
+
+  @SHOP-3
+  Rule: All of this needs a larger cluster
+    Scenario: on a large one
+      Given a cluster with 99 nodes
+      And Redis runs
+      Then Redis answers CONFIG GET "appendonly" with "yes"
+"#;
+
+macro_rules! trials {
+    ($($(#[$condition:meta])* $test:ident),* $(,)?) => {
+        vec![$($(#[$condition])* Trial::test(stringify!($test), || {
+            $test();
+            Ok(())
+        })),*]
+    };
+}
+
+fn main() -> ExitCode {
+    let name = env::args_os().next().unwrap_or_default();
+    if !Path::new(&name).file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"team-")) {
+        return redis_conformance::cargo_test(&[]);
+    }
+    let trials = trials![
+        guarantees_and_events_are_listed_without_a_run,
+        a_filter_runs_only_its_test,
+        an_empty_dir_fails_with_its_line,
+        a_tolerated_loss_is_named,
+        a_limit_of_the_target_is_never_a_pass,
+        a_required_event_without_a_test_fails_the_run,
+        a_run_that_cannot_start_fails_every_test,
+        a_crate_without_redis_does_not_pass,
+        #[cfg(feature = "kind")]
+        variants_on_a_cluster_are_ignored,
+        #[cfg(feature = "kind")]
+        a_missing_cluster_tool_is_named_before_any_test_runs,
+    ];
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
+
+struct Team(TempDir);
+
+impl Team {
+    fn new(config: &str, redis: &str) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        fs::create_dir(folder.path().join("k8s")).expect("a folder");
+        for (file, text) in [("redis-conformance.yaml", config), ("shop.feature", FEATURE), ("k8s/redis.yaml", redis)] {
+            fs::write(folder.path().join(file), text).expect("written");
+        }
+        Self(folder)
+    }
+
+    fn test(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env::current_exe().expect("this program"));
+        command.arg0("redis-test").args(arguments).current_dir(self.0.path());
+        command
+    }
+}
+
+/// Asserts the exit code and parts of the output. Returns the output with single spaces.
+#[track_caller]
+fn expect(command: &mut Command, code: i32, parts: &[&str]) -> String {
+    let output = command.output().expect("the test program");
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    assert_eq!(output.status.code(), Some(code), "{printed}");
+    let text = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    parts.iter().for_each(|part| assert!(text.contains(part), "no {part:?} in:\n{printed}"));
+    text
+}
+
+fn guarantees_and_events_are_listed_without_a_run() {
+    let team = Team::new(&format!("{SYSTEM}limits: {{k8s/redis.yaml: {{require: [power-cut]}}}}"), REDIS);
+    let names = ["local::shop::SHOP-1: test", "local::k8s::pod-deleted: test", "local::k8s::power-cut: test"];
+    let list = expect(&mut team.test(&["--list", "local::"]), 0, &names);
+    assert_eq!(list.matches(": test").count(), 3 + 8 + 1, "{list}");
+    assert!(!team.0.path().join(".redis-conformance").exists());
+}
+
+fn a_filter_runs_only_its_test() {
+    let team = Team::new(&format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted, rollout]}}}}"), REDIS);
+    for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
+        expect(&mut team.test(&[name, "--nocapture"]), 0, &[": 1 scenario,", "1 passed; 0 failed"]);
+    }
+}
+
+fn an_empty_dir_fails_with_its_line() {
+    let team = Team::new(&format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted]}}}}"), &REDIS.replace(CLAIM, "emptyDir: {}"));
+    let line = format!("k8s/redis.yaml:{}:", REDIS.lines().position(|line| line.contains(CLAIM)).expect("a claim") + 1);
+    for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
+        expect(&mut team.test(&[name]), 101, &[&format!("{name} ... FAILED"), "data-on-temporary-volume", &line]);
+    }
+}
+
+fn a_tolerated_loss_is_named() {
+    let team = Team::new(
+        "uses: {redis: cache}",
+        &REDIS.replace(CLAIM, "emptyDir: {}").replace("--appendonly, \"yes\"", "--maxmemory, 9mb, --maxmemory-policy, allkeys-lru"),
+    );
+    expect(&mut team.test(&["local::.::pod-deleted"]), 0, &["1 passed", "local::.::pod-deleted: writes are lost"]);
+}
+
+fn a_limit_of_the_target_is_never_a_pass() {
+    let parts = ["SHOP-1 ... ok", "SHOP-2 ... ignored (1 of 2 scenarios not tested: 99", "SHOP-3 ... FAILED"];
+    let text = expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop"]), 101, &parts);
+    assert!(!text.contains("violated"), "{text}");
+}
+
+fn a_required_event_without_a_test_fails_the_run() {
+    let team = Team::new("limits: {k8s: {require: [failover]}}", REDIS);
+    expect(&mut team.test(&["local::k8s::pod-deleted"]), 101, &["The run on local FAILED", "not tried: failover"]);
+}
+
+fn a_run_that_cannot_start_fails_every_test() {
+    let team = Team::new(SYSTEM, REDIS);
+    fs::write(team.0.path().join(".redis-conformance"), "").expect("written");
+    expect(&mut team.test(&["local::shop"]), 101, &["0 passed; 3 failed", "not tested", "error: ", ".redis-conformance"]);
+}
+
+fn a_crate_without_redis_does_not_pass() {
+    expect(&mut Team::new("", "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").test(&[]), 4, &["no Redis"]);
+}
+
+#[cfg(feature = "kind")]
+fn variants_on_a_cluster_are_ignored() {
+    let team = Team::new(SYSTEM, REDIS);
+    expect(&mut team.test(&["--list"]), 0, &["kind::shop::SHOP-2: test", "kind::k8s::node-lost: test"]);
+    assert_eq!(expect(&mut team.test(&["--list", "--ignored", "kind::"]), 0, &[]), "kind::shop::SHOP-2::variants: test");
+}
+
+#[cfg(feature = "kind")]
+fn a_missing_cluster_tool_is_named_before_any_test_runs() {
+    let team = Team::new(SYSTEM, REDIS);
+    let text = expect(team.test(&["--skip", "docker::"]).env("PATH", team.0.path()), 3, &["kind is not installed", "--skip kind::"]);
+    assert!(!text.contains("running"), "{text}");
+}
