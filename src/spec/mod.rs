@@ -118,10 +118,6 @@ impl Document {
             let problem = format!("the scenario {:?} stands outside a Rule; put it under the guarantee that it proves", stray.name);
             return Err(SpecError::Form { place: place(stray.position), problem });
         }
-        if feature.rules.is_empty() {
-            let problem = "this feature has no Rule, so nothing of it would run; add one, or remove the file".into();
-            return Err(SpecError::Form { place: place(feature.position), problem });
-        }
         let mut guarantees: Vec<Guarantee> = Vec::new();
         for rule in &feature.rules {
             let ids: Vec<&String> = rule.tags.iter().filter(|tag| is_id(tag)).collect();
@@ -238,7 +234,6 @@ mod tests {
     }
 
     #[rstest::rstest]
-    #[case("Feature: F\n", "no Rule")]
     #[case("Feature: F\n  Scenario: s\n    Given x\n", "outside a Rule")]
     #[case("Feature: F\n  Rule: R\n    Scenario: s\n      Given x\n", "exactly one id")]
     #[case("Feature: F\n  @A-1 @A-2\n  Rule: R\n    Scenario: s\n      Given x\n", "it has 2")]
