@@ -5,20 +5,13 @@ use super::{
     plan::{Overlay, Plan},
 };
 use nix::{
-    fcntl::{OFlag, open},
     mount::{MntFlags, MsFlags, mount, umount2},
-    sys::{
-        stat::Mode,
-        statvfs::{FsFlags, statvfs},
-    },
+    sys::statvfs::{FsFlags, statvfs},
     unistd::{chdir, pivot_root},
 };
 use std::{
     fs, io,
-    os::{
-        fd::{AsRawFd, OwnedFd},
-        unix::fs::symlink,
-    },
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -52,33 +45,32 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     devices(&root.join("dev"))?;
     proc(&root.join("proc"))?;
     sys(&root.join("sys"))?;
-    let volumes = &plan.spec.mounts;
-    let sources: Vec<OwnedFd> = volumes
-        .iter()
-        .map(|volume| {
-            open(&volume.source, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())
-                .map_err(doing(format!("opening the volume {}", volume.source.display())))
-        })
-        .collect::<io::Result<_>>()?;
-    chdir(root).map_err(doing("entering the root"))?;
-    // The old root lies over the new one until it is let go of; by then sources can still be named by their descriptors.
-    pivot_root(".", ".").map_err(doing("changing the root"))?;
-    // Volumes are put in from within the new root, so that their targets' symbolic links lead nowhere else.
-    for (volume, source) in volumes.iter().zip(&sources) {
-        let from = PathBuf::from(format!("/proc/self/fd/{}", source.as_raw_fd()));
-        let target = Path::new("/").join(&volume.target);
-        make_target(&target, &from)?;
-        bind(&from, &target, volume.read_only)?;
+    // Volumes wait in /dev until the old root is gone. While it lies over the new one, a link such as `/var/run -> ../run` leads into it.
+    let volumes = || plan.spec.mounts.iter().enumerate().map(|(number, volume)| (PathBuf::from(format!("volume-{number}")), volume));
+    for (name, volume) in volumes() {
+        let waiting = root.join("dev").join(name);
+        make_target(&waiting, &volume.source)?;
+        bind(&volume.source, &waiting, volume.read_only)?;
     }
-    drop(sources);
+    chdir(root).map_err(doing("entering the root"))?;
+    pivot_root(".", ".").map_err(doing("changing the root"))?;
+    umount2(".", MntFlags::MNT_DETACH).map_err(doing("letting go of the old root"))?;
+    // Relative names still work if a volume hides /dev.
+    chdir("/dev").map_err(doing("entering /dev"))?;
+    for (name, volume) in volumes() {
+        let target = Path::new("/").join(&volume.target);
+        make_target(&target, &name)?;
+        mount(Some(&name), &target, NONE, MsFlags::MS_MOVE, NONE).map_err(doing(format!("mounting a volume at {}", target.display())))?;
+        let removed = if name.is_dir() { fs::remove_dir(&name) } else { fs::remove_file(&name) };
+        removed.map_err(doing("removing a mount point from /dev"))?;
+    }
+    chdir("/").map_err(doing("entering /"))?;
     if plan.spec.root.read_only {
         for volume in &plan.spec.root.volumes {
             // A mount of its own, which a read-only root leaves alone.
             fs::create_dir_all(volume).and_then(|()| bind(volume, volume, false))?;
         }
     }
-    umount2(".", MntFlags::MNT_DETACH).map_err(doing("letting go of the old root"))?;
-    chdir("/").map_err(doing("entering /"))?;
     // As container engines do: a working directory that the image lacks is made.
     if let Err(error) = fs::create_dir_all(&plan.spec.directory)
         && error.kind() != io::ErrorKind::AlreadyExists
@@ -180,7 +172,7 @@ fn remount_read_only(target: &Path) -> io::Result<()> {
 
 /// A missing mount point is made: a file for a file, else a directory.
 fn make_target(target: &Path, source: &Path) -> io::Result<()> {
-    if fs::metadata(source).map_err(doing("looking at a volume"))?.is_dir() {
+    if fs::metadata(source).map_err(doing(format!("opening the volume {}", source.display())))?.is_dir() {
         return fs::create_dir_all(target).map_err(doing(format!("making the mount point {}", target.display())));
     }
     if let Some(parent) = target.parent() {
