@@ -400,6 +400,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    async fn limit_hit(&self) -> Option<crate::target::Unsupported> {
+        self.inner.limit_hit().await
+    }
+
     async fn image_volumes(&self, image: &str) -> Option<Vec<std::path::PathBuf>> {
         self.inner.image_volumes(image).await
     }

@@ -6,15 +6,16 @@ mod control;
 mod runtime;
 
 use anyhow::Result;
+use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use redis_conformance::target::{image, local::node};
-use std::{ffi::OsString, future::Future, pin::Pin, process::ExitCode, sync::LazyLock, time::Duration};
+use std::{ffi::OsString, process::ExitCode, sync::LazyLock, time::Duration};
 use tokio::{runtime::Runtime, sync::Semaphore};
 
 struct Test {
     path: &'static str,
     is_slow: bool,
-    body: fn() -> Pin<Box<dyn Future<Output = Result<()>>>>,
+    body: fn() -> LocalBoxFuture<'static, Result<()>>,
 }
 
 /// Lists the tests of a file. They run by the `start` of the module above it.

@@ -49,7 +49,7 @@ impl TargetRun {
             let Some(sender) = waiting.remove(&test) else { return };
             match &outcome {
                 TestOutcome::Passed { notes } => {
-                    notes.iter().for_each(|note| tests_by_note.entry(note.clone()).or_default().push(test.clone()))
+                    notes.iter().for_each(|note| tests_by_note.entry(note.clone()).or_default().push(test.clone()));
                 }
                 TestOutcome::Incomplete { .. } => {}
                 TestOutcome::Failed { .. } => has_failed_test = true,

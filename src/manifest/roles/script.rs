@@ -378,7 +378,7 @@ impl<'r> Reader<'r> {
             match letter {
                 '\\' if text.takes("\\$") => filled.push('$'),
                 '$' | '`' => {
-                    filled.extend(Some(self.expansion(&mut text)).filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok()))
+                    filled.extend(Some(self.expansion(&mut text)).filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok()));
                 }
                 _ => filled.push(text.take()),
             }
