@@ -9,6 +9,7 @@ use std::{
 fn main() -> io::Result<()> {
     // Every command in a pod starts it anew. Bound to fixed addresses it has none to adjust first: there are a quarter of a million.
     println!("cargo::rustc-link-arg-bins=-no-pie");
+    println!("cargo::rustc-link-arg-tests=-no-pie");
     let root = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").ok_or_else(|| io::Error::other("cargo names no CARGO_MANIFEST_DIR"))?);
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("cargo names no OUT_DIR"))?);
     let mut files = Vec::new();

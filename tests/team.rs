@@ -22,13 +22,16 @@ const FEATURE: &str = r#"Feature: Shop
       And clients have written keys
       When Redis is deleted
       Then no acknowledged writes are lost
+    @variant
+    Scenario: on a large cluster
+      Given a cluster with 99 nodes
+      Then Redis answers CONFIG GET "appendonly" with "yes"
 
   @SHOP-2
   Rule: Part of this needs a larger cluster
     Scenario: on any cluster
       Given Redis runs
       Then Redis answers CONFIG GET "appendonly" with "yes"
-    @variant
     Scenario: on a large one
       Given a cluster with 99 nodes
       And Redis runs
@@ -66,7 +69,7 @@ fn main() -> ExitCode {
         a_run_that_cannot_start_fails_every_test,
         a_crate_without_redis_does_not_pass,
         #[cfg(feature = "kind")]
-        variants_on_a_cluster_are_ignored,
+        a_feature_adds_the_tests_of_its_target,
         #[cfg(feature = "kind")]
         a_missing_cluster_tool_is_named_before_any_test_runs,
     ];
@@ -107,7 +110,7 @@ fn guarantees_and_events_are_listed_without_a_run() {
     let team = Team::new(&format!("{SYSTEM}limits: {{k8s/redis.yaml: {{require: [power-cut]}}}}"), REDIS);
     let names = ["local::shop::SHOP-1: test", "local::k8s::pod-deleted: test", "local::k8s::power-cut: test"];
     let list = expect(&mut team.test(&["--list", "local::"]), 0, &names);
-    assert_eq!(list.matches(": test").count(), 3 + 8 + 1, "{list}");
+    assert_eq!(list.matches(": test").count(), 4 + 8 + 1, "{list}");
     assert!(!team.0.path().join(".redis-conformance").exists());
 }
 
@@ -135,8 +138,13 @@ fn a_tolerated_loss_is_named() {
 }
 
 fn a_limit_of_the_target_is_never_a_pass() {
-    let parts = ["SHOP-1 ... ok", "SHOP-2 ... ignored (1 of 2 scenarios not tested: 99", "SHOP-3 ... FAILED"];
-    let text = expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop"]), 101, &parts);
+    let parts = [
+        "SHOP-1 ... ok",
+        "SHOP-1::variants ... ignored (1 of 1",
+        "SHOP-2 ... ignored (1 of 2 scenarios not tested: 99",
+        "SHOP-3 ... FAILED",
+    ];
+    let text = expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop", "--include-ignored"]), 101, &parts);
     assert!(!text.contains("violated"), "{text}");
 }
 
@@ -156,10 +164,10 @@ fn a_crate_without_redis_does_not_pass() {
 }
 
 #[cfg(feature = "kind")]
-fn variants_on_a_cluster_are_ignored() {
+fn a_feature_adds_the_tests_of_its_target() {
     let team = Team::new(SYSTEM, REDIS);
     expect(&mut team.test(&["--list"]), 0, &["kind::shop::SHOP-2: test", "kind::k8s::node-lost: test"]);
-    assert_eq!(expect(&mut team.test(&["--list", "--ignored", "kind::"]), 0, &[]), "kind::shop::SHOP-2::variants: test");
+    assert_eq!(expect(&mut team.test(&["--list", "--ignored", "kind::"]), 0, &[]), "kind::shop::SHOP-1::variants: test");
 }
 
 #[cfg(feature = "kind")]

@@ -36,7 +36,9 @@ fn section(level: &str, mut command: Command) -> String {
     let (about, usage) = (text(command.get_about()), usage.trim_start_matches("Usage: "));
     let name = command.get_bin_name().unwrap_or_default().trim_start_matches("redis-conformance ");
     let mut section = format!("\n{level} {name}\n\n{about}.\n\n```text\n{usage}\n```\n");
-    section.push_str(&table(command.get_arguments().filter(|argument| argument.get_help_heading() != Some(GLOBAL))));
+    section.push_str(&table(
+        command.get_arguments().filter(|argument| argument.get_help_heading() != Some(GLOBAL) && !argument.is_hide_set()),
+    ));
     let notes = text(command.get_after_help());
     let (notes, examples) = notes.split_once("Examples:\n").unwrap_or((&notes, ""));
     if !notes.is_empty() {

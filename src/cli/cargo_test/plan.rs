@@ -13,7 +13,7 @@ use std::{
     io::{self, Write as _},
 };
 
-/// The tag of scenarios that try a guarantee in a further way. On a cluster they form an ignored test.
+/// The tag of scenarios that try a guarantee in a further way. They form an ignored test.
 const VARIANT: &str = "variant";
 
 // The flags by which a test program starts `verify`.
@@ -35,7 +35,7 @@ pub(super) struct Test {
 
 impl Test {
     fn of(case: &Case, place: &Place) -> Self {
-        let is_variant = !place.is_local() && case.is_tagged(VARIANT);
+        let is_variant = case.is_tagged(VARIANT);
         let id = case.event().map_or(case.guarantee.as_str(), |event| event.name());
         let suffix = if is_variant { "::variants" } else { "" };
         Self { name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name), is_variant }

@@ -161,7 +161,7 @@ fn only_its_owners_import_a_dependency() {
         for (dependency, owners) in owners.iter().filter(|(_, owners)| !owners.is_empty()) {
             let krate = dependency.replace('-', "_");
             let allowed = owners.iter().any(|owner| name == *owner || name.starts_with(&format!("{}/", owner.trim_end_matches('/'))));
-            if allowed || is_our_own(&text, &krate) {
+            if allowed || !text.contains(&krate) || is_our_own(&text, &krate) {
                 continue;
             }
             let code = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));

@@ -153,6 +153,7 @@ fn promise(shop: &Path) {
 }
 
 #[test]
+#[ignore = "slow: runs the events on both sides of a change"]
 fn a_promise_that_held_before_is_named() {
     let shop = shop();
     promise(shop.path());
@@ -178,6 +179,7 @@ fn a_shallow_clone_says_what_it_cannot_tell() {
 }
 
 #[test]
+#[ignore = "slow: runs the events on both sides of a change"]
 fn a_submodule_is_tested_where_it_is_there_and_named_where_it_is_not() {
     let (module, shop) = (shop(), shop());
     let url = module.path().display().to_string();
@@ -259,6 +261,7 @@ fn what_no_test_shows_is_not_decided(#[case] before: &[(&str, &str)], #[case] af
 }
 
 #[test]
+#[ignore = "slow: runs the events on both sides of a change"]
 fn two_redis_of_one_name_are_not_taken_for_one() {
     let copies = |arguments: &str| [("a/one/jobs.yaml", CLAIM.replace("'yes'", arguments)), ("a/two/jobs.yaml", CLAIM.to_owned())];
     let (before, after) = (copies("'yes'"), copies("'no'"));

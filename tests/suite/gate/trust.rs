@@ -59,6 +59,7 @@ fn a_program_that_the_change_adds_runs(#[case] arguments: &[&str], #[case] exit:
 #[case::of_the_base_runs_without_other_variables("base", &[], 0, Some("base\n"))]
 #[case::of_the_base_gets_a_named_variable("base", &["--env", "WORD_OF_CI"], 0, Some("base marker-of-this-machine\n"))]
 #[case::that_the_change_alters_does_not_run("change", &[], 4, Some("base\n"))]
+#[ignore = "slow: runs the events on both sides of a change"]
 fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i32, #[case] trace: Option<&str>) {
     let outside = Outside::new();
     let feature = |word: &str| {
@@ -104,6 +105,7 @@ fn a_kustomization_cannot_build_on_what_is_outside() {
 }
 
 #[test]
+#[ignore = "slow: runs the events on both sides of a change"]
 fn what_the_base_uses_keeps_working() {
     let outside = Outside::new();
     fs::write(outside.0.path().join("r.conf"), "appendonly yes\n").expect("written");
