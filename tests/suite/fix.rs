@@ -209,7 +209,9 @@ fn an_interrupted_fix_prints_what_it_has_proven_and_writes_nothing() {
     let output = fix.wait_with_output().expect("an end");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
-        output.status.code() == Some(130) && text.contains("fixed: misspelt-setting") && text.contains("+        args: [--appendonly"),
+        output.status.code() == Some(130)
+            && text.contains("fixed, UNSAFE for existing data: misspelt-setting")
+            && text.contains("+        args: [--appendonly"),
         "{text}"
     );
     assert_eq!(read(&folder), faulty);
