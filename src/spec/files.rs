@@ -8,13 +8,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each file once, sorted. Links are followed; one that leads nowhere is an error, because it may stand for features.
+/// Each file once, sorted. Links are followed; one that leads nowhere is an error if it is named like a feature or a folder.
 pub(super) fn below(top: &Path) -> Result<Vec<PathBuf>, SpecError> {
     let (mut files, mut open, guard) = (Vec::new(), BTreeSet::from([top.to_owned()]), Guard::default());
     while let Some(path) = open.pop_first() {
+        let is_feature = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"));
+        if !is_feature && path.extension().is_some() && path.is_symlink() && !path.exists() {
+            continue;
+        }
         let unreadable = |cause| SpecError::Unreadable { path: path.clone(), cause };
         if !path.metadata().map_err(unreadable)?.is_dir() {
-            let is_feature = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"));
             files.extend((is_feature && guard.is_first_visit(real(&path))).then_some(path));
         } else if guard.is_first_visit(real(&path)) {
             for entry in fs::read_dir(&path).map_err(unreadable)? {
@@ -41,7 +44,7 @@ mod tests {
             fs::create_dir_all(top.join(name).with_file_name(""))?;
             fs::write(top.join(name), "")?;
         }
-        for (link, target) in [("c/up", ".."), ("d", "../shared"), ("e.feature", "a.feature")] {
+        for (link, target) in [("c/up", ".."), ("d", "../shared"), ("e.feature", "a.feature"), ("README.md", "missing")] {
             symlink(target, top.join(link))?;
         }
         assert_eq!(below(&top)?, [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"].map(|name| top.join(name)));
