@@ -71,7 +71,7 @@ impl Write {
     }
 
     /// Redis was not there for it. That a group is there already or no more, or that nothing was pending, is an answer of a Redis at work.
-    pub(super) fn is_missed(&self) -> bool {
+    pub(crate) fn is_missed(&self) -> bool {
         match &self.fate {
             Fate::Acknowledged => false,
             Fate::Unknown { .. } => true,

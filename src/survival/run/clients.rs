@@ -13,7 +13,10 @@ use crate::{
     traffic::{Endpoint, Fate, Kind, Ledger, Limits, Place, TrafficError, Workload, Write, Writing},
 };
 use futures::future::join_all;
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
 use tokio::{sync::watch, task::JoinHandle};
 
 /// Writes per second. An outage is measured to 20 ms.
@@ -192,7 +195,7 @@ impl Run {
     /// Adds the writes of the clients that have stopped to the observation.
     pub(super) fn record_writes(&self) {
         for (recorded, live) in self.observation.borrow_mut().shards.iter_mut().zip(self.shards.borrow().iter()) {
-            recorded.writes = self.summarise(live);
+            recorded.writes = summarise(&live.during.writes, &live.lost, |unix_ns| self.at_ms(unix_ns));
         }
     }
 
@@ -201,33 +204,58 @@ impl Run {
         let since_start = (SystemTime::UNIX_EPOCH + Duration::from_nanos(unix_ns)).duration_since(self.began);
         u64::try_from(since_start.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
     }
+}
 
-    /// Groups consecutive writes by outcome.
-    fn summarise(&self, LiveShard { during, lost, .. }: &LiveShard) -> Vec<Writes> {
-        // With several connections, answers come in another order than the writes were sent.
-        let mut writes: Vec<&Write> = during.writes.iter().collect();
-        writes.sort_by_key(|write| if write.is_acknowledged() { write.answered_unix_ns } else { write.sent_unix_ns });
-        let (mut groups, mut acknowledged_ms) = (Vec::<Writes>::new(), 0);
-        for write in writes {
-            let at_ms = self.at_ms(write.answered_unix_ns);
-            let since_ms =
-                write.is_acknowledged().then(|| std::mem::replace(&mut acknowledged_ms, at_ms).max(self.at_ms(write.sent_unix_ns)));
-            let waits = Vec::from_iter(since_ms.filter(|since_ms| since_ms + WAIT_MS <= at_ms).map(|since_ms| since_ms..at_ms));
-            let (outcome, server) = match &write.fate {
-                Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => (WriteOutcome::Lost, write.run_id.as_deref()),
-                Fate::Acknowledged => (WriteOutcome::Acknowledged, write.run_id.as_deref()),
-                Fate::Refused { reason } | Fate::Unknown { reason } => (WriteOutcome::Failed(reason.clone()), None),
-            };
-            match groups.last_mut() {
-                Some(last)
-                    if last.server.as_deref() == server && std::mem::discriminant(&last.outcome) == std::mem::discriminant(&outcome) =>
-                {
-                    (last.until_ms, last.count, last.outcome) = (at_ms.max(last.until_ms), last.count + 1, outcome);
-                    last.waits.extend(waits);
-                }
-                _ => groups.push(Writes { from_ms: at_ms, until_ms: at_ms, count: 1, outcome, server: server.map(Into::into), waits }),
+/// Groups consecutive writes by outcome. An answer such as NOGROUP is left out: it is neither a write nor an outage.
+fn summarise(writes: &[Write], lost: &BTreeSet<u64>, to_ms: impl Fn(u64) -> u64) -> Vec<Writes> {
+    let mut writes: Vec<&Write> = writes.iter().filter(|write| write.is_acknowledged() || write.is_missed()).collect();
+    // With several connections, answers come in another order than the writes were sent.
+    writes.sort_by_key(|write| if write.is_acknowledged() { write.answered_unix_ns } else { write.sent_unix_ns });
+    let (mut groups, mut acknowledged_ms) = (Vec::<Writes>::new(), 0);
+    for write in writes {
+        let at_ms = to_ms(write.answered_unix_ns);
+        let since_ms = write.is_acknowledged().then(|| std::mem::replace(&mut acknowledged_ms, at_ms).max(to_ms(write.sent_unix_ns)));
+        let waits = Vec::from_iter(since_ms.filter(|since_ms| since_ms + WAIT_MS <= at_ms).map(|since_ms| since_ms..at_ms));
+        let (outcome, server) = match &write.fate {
+            Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => (WriteOutcome::Lost, write.run_id.as_deref()),
+            Fate::Acknowledged => (WriteOutcome::Acknowledged, write.run_id.as_deref()),
+            Fate::Refused { reason } | Fate::Unknown { reason } => (WriteOutcome::Failed(reason.clone()), None),
+        };
+        match groups.last_mut() {
+            Some(last) if last.server.as_deref() == server && std::mem::discriminant(&last.outcome) == std::mem::discriminant(&outcome) => {
+                (last.until_ms, last.count, last.outcome) = (at_ms.max(last.until_ms), last.count + 1, outcome);
+                last.waits.extend(waits);
             }
+            _ => groups.push(Writes { from_ms: at_ms, until_ms: at_ms, count: 1, outcome, server: server.map(Into::into), waits }),
         }
-        groups
+    }
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::traffic::WriteKind;
+
+    #[rstest::rstest]
+    #[case("NOGROUP No such key", false)]
+    #[case("BUSYGROUP Consumer Group name already exists", false)]
+    #[case("READONLY You can't write against a read only replica.", true)]
+    #[case("LOADING Redis is loading the dataset in memory", true)]
+    fn an_answer_about_a_consumer_group_is_no_outage(#[case] reason: &str, #[case] is_outage: bool) {
+        let writes = [(1, Fate::Acknowledged), (2, Fate::Refused { reason: reason.into() })].map(|(number, fate)| Write {
+            seed: 1,
+            number,
+            writer: 0,
+            db: 0,
+            key: "jobs".into(),
+            kind: WriteKind::Group { group: "workers".into() },
+            fate,
+            sent_unix_ns: number,
+            answered_unix_ns: number,
+            run_id: None,
+        });
+        let last = summarise(&writes, &BTreeSet::new(), |time| time).pop().expect("a group");
+        assert_eq!(matches!(last.outcome, WriteOutcome::Failed(_)), is_outage);
     }
 }
