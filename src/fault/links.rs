@@ -32,7 +32,19 @@ where
     is_heard(&ask, 1).await?;
     target.cut(links, lost).await?;
     let since = Instant::now();
-    Until::within(PROOF)
+    is_lost(&ask, lost).await.map(|()| since)
+}
+
+async fn is_lost<F>(ask: &impl Fn() -> F, lost: Loss) -> Result<(), FaultError>
+where
+    F: Future<Output = Result<Canary, FaultError>>,
+{
+    let for_chance = match lost {
+        Loss::Every => Duration::ZERO,
+        // Most requests get through, and one takes two seconds on a busy cluster.
+        Loss::OneIn(packets) => Duration::from_secs(10) * packets.get().into(),
+    };
+    Until::within(PROOF + for_chance)
         .met("a question to be lost on its link", || async {
             Ok(match ask().await? {
                 Canary::Lost(_) => Look::Ready(()),
@@ -40,7 +52,6 @@ where
             })
         })
         .await
-        .map(|()| since)
 }
 
 /// Heals links that lost these packets; proof is that a question is heard again, and so many in a row where only some were lost that fewer than
@@ -77,4 +88,25 @@ where
             Ok(if heard >= in_a_row { Look::Ready(()) } else { Look::NotYet(format!("{heard} of {in_a_row} were heard in a row")) })
         })
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SOME: Loss = Loss::OneIn(std::num::NonZeroU16::new(10).expect("not 0"));
+
+    #[rstest::rstest]
+    #[case::by_chance(SOME, 40, true)]
+    #[case::no_packet_is_lost(SOME, u32::MAX, false)]
+    #[case::a_partition(Loss::Every, 40, false)]
+    #[tokio::test(start_paused = true)]
+    async fn only_random_loss_may_let_many_requests_through(#[case] loss: Loss, #[case] answered: u32, #[case] is_proven: bool) {
+        let asked = AtomicU32::new(0);
+        let ask = || async {
+            crate::wait::pause(Duration::from_secs(2)).await;
+            Ok(if asked.fetch_add(1, Ordering::Relaxed) < answered { Canary::Heard("PONG".into()) } else { Canary::Lost("silent".into()) })
+        };
+        assert_eq!(is_lost(&ask, loss).await.is_ok(), is_proven);
+    }
 }
