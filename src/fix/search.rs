@@ -166,7 +166,7 @@ impl Search<'_> {
         let mut unreadable = None;
         while let Err(error) = target.load(&self.copy(&progress.tree, "old")?).await? {
             let Some(BuildRepair { edits, risk, .. }) = BuildRepair::of(&error) else { break };
-            let Some(edited) = progress.tree.edited(&self.here, &edits) else { break };
+            let Ok(edited) = progress.tree.edited(&self.here, &edits) else { break };
             let finding = rules::failed_start(error.place().file.display().to_string(), error.to_string(), Some(error.place()));
             let finding = Reported::new(finding, &target.arguments().pop().unwrap_or_default(), None);
             let migration = Vec::from_iter(risk.map(str::to_owned));
@@ -244,15 +244,16 @@ impl Search<'_> {
         let Ok((set, releases)) = progress.targets[index].load(&self.copy(&progress.tree, "old")?).await? else { return Ok(false) };
         progress.redactor.objects(set.objects.iter().map(|object| &object.json));
         let edits = rules::repair(&set, &releases, &failure.finding).await.unwrap_or_default();
-        // The user's password is not the stand-in.
-        let edited = progress.tree.edited(&self.here, &edits).filter(|tree| !tree.has(STAND_IN_PASSWORD));
+        let edited = match progress.tree.edited(&self.here, &edits) {
+            Ok(tree) if tree.has(STAND_IN_PASSWORD) => Err("it takes a password that the files do not hold".into()),
+            edited => edited,
+        };
         let tested = match &edited {
-            None if edits.is_empty() => Err("it takes a decision or a value that the files do not hold".into()),
-            None => Err("its line is generated, is in a file that is not yours or a YAML anchor that others share, or the change does not fit a JSON file".into()),
-            Some(edited) => self.test(index, &failure, edited, &edits, progress).await?,
+            Err(reason) => Err(reason.clone()),
+            Ok(edited) => self.test(index, &failure, edited, &edits, progress).await?,
         };
         let (id, subject) = (failure.finding.id.clone(), failure.finding.subject.clone());
-        let (edited, Tested { trials, migration, preparations }) = match (edited, tested) {
+        let (edited, Tested { trials, migration, preparations }) = match (edited.ok(), tested) {
             (Some(edited), Ok(tested)) => (edited, tested),
             (edited, tested) => {
                 let reason = tested.err().unwrap_or_default();

@@ -54,14 +54,18 @@ impl Tree {
         Ok(copy(here))
     }
 
-    /// The tree with these edits; `None` if one does not fit, is of another file, or none changes anything.
-    pub(super) fn edited(&self, here: &Path, edits: &[Edit]) -> Option<Self> {
+    /// The tree with these edits, or why they cannot be made.
+    pub(super) fn edited(&self, here: &Path, edits: &[Edit]) -> Result<Self, String> {
+        let files = edits.iter().map(Edit::file).collect::<Option<BTreeSet<_>>>().filter(|files| !files.is_empty());
         let mut edited = self.clone();
-        for file in edits.iter().map(Edit::file).collect::<Option<BTreeSet<_>>>()? {
-            let content = edited.0.get_mut(&normal(&here.join(file)))?;
-            *content = Edit::apply(str::from_utf8(content).ok()?, edits.iter().filter(|edit| edit.file() == Some(file)))?.into();
+        for file in files.ok_or("it takes a decision or a value that the files do not hold")? {
+            let name = file.file_name().unwrap_or_default().display();
+            let content = edited.0.get_mut(&normal(&here.join(file))).ok_or_else(|| format!("{name} is not one of the project's files"))?;
+            let text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8; edit it by hand"))?;
+            let text = Edit::apply(text, edits.iter().filter(|edit| edit.file() == Some(file)));
+            *content = text.ok_or_else(|| format!("the change does not fit the way {name} is written; make it by hand"))?.into();
         }
-        (edited.0 != self.0).then_some(edited)
+        if edited.0 == self.0 { Err("the files already have the change".into()) } else { Ok(edited) }
     }
 
     pub(super) fn has(&self, text: &str) -> bool {
@@ -132,6 +136,18 @@ mod tests {
         }
     }
 
+    #[rstest::rstest]
+    #[case("b", b"old", "new", "b is not one of the project's files")]
+    #[case("a", b"old \xe9", "new", "a is not UTF-8")]
+    #[case("a", b"x: &x old\ny: *x", "new", "does not fit the way a is written")]
+    #[case("a", b"old", "old", "already have the change")]
+    fn a_refused_edit_has_one_reason(#[case] file: &str, #[case] content: &[u8], #[case] new: &str, #[case] expected: &str) {
+        let tree = Tree(BTreeMap::from([(PathBuf::from("/a"), content.to_vec())]), BTreeSet::new());
+        let edit = Edit::replace(&Place { line: 1, ..Place::of_file(file) }, "", "old", new);
+        let reason = tree.edited(Path::new("/"), &[edit]).err().expect("a refusal");
+        assert!(reason.contains(expected), "{reason}");
+    }
+
     #[test]
     fn no_file_is_written_if_one_has_changed_meanwhile() -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
@@ -139,7 +155,7 @@ mod tests {
         names.iter().try_for_each(|name| fs::write(here.join(name), "old"))?;
         let tree = Tree::read(here, [".".into()])?;
         let edits = names.map(|name| Edit::replace(&Place { line: 1, ..Place::of_file(name) }, "", "old", "new"));
-        let edited = tree.edited(here, &edits).context("edits")?;
+        let edited = tree.edited(here, &edits).map_err(anyhow::Error::msg)?;
         fs::write(here.join("b"), "the user's")?;
         assert!(tree.write(&edited).is_err_and(|error| error.to_string().contains("b changed")));
         assert_eq!((fs::read_to_string(here.join("a"))?.as_str(), fs::read_dir(here)?.count()), ("old", 2));
