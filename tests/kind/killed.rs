@@ -42,6 +42,7 @@ pub(crate) fn during_any_other_fault(cluster: &Cluster) {
 
 fn killed(cluster: &Cluster, fault: &Fault) {
     let Fault { tags, seen, mended } = fault;
+    let node_count = cluster.objects(&["nodes"]).len();
     let told = cluster.folder.path().join("killed.txt");
     let words = File::create(&told).expect("a file");
     let mut run = cluster.run(&["mcp", "agentsmith", "--tags", tags]);
@@ -67,7 +68,7 @@ fn killed(cluster: &Cluster, fault: &Fault) {
     assert_eq!((cluster.stopped().len(), cluster.journals().len()), (0, 0), "{tags}: {words}");
     assert_eq!(cluster.filters(), Vec::<String>::new(), "{tags}: {words}");
     let nodes = cluster.objects(&["nodes"]);
-    assert!(nodes.len() == 6 && nodes.iter().all(|node| node["spec"]["unschedulable"].is_null()), "{tags}: {nodes:?}");
+    assert!(nodes.len() == node_count && nodes.iter().all(|node| node["spec"]["unschedulable"].is_null()), "{tags}: {nodes:?}");
     let classes = cluster.objects(&["storageclasses"]);
     let defaults = classes.iter().filter(|class| class["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true");
     assert_eq!(defaults.count(), 1, "{tags}: {classes:?}");
