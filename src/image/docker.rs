@@ -92,7 +92,7 @@ impl Store {
 mod tests {
     use super::*;
     use crate::image::{Pull, Registries, saved::tests::saved};
-    use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+    use std::{fs, path::Path};
 
     /// A program that answers as Docker's does, from the files beside it.
     fn docker(folder: &Path) -> Docker {
@@ -104,7 +104,7 @@ inspect) cat number || { echo "Error response from daemon: No such image: x" >&2
 save) cat archive ;;
 esac
 "#;
-        fs::write(&program, script).and_then(|()| fs::set_permissions(&program, fs::Permissions::from_mode(0o755))).unwrap();
+        crate::write_script(&program, script);
         Docker::by(program)
     }
 

@@ -430,8 +430,7 @@ mod tests {
     fn a_server_that_stands_for_valkey_has_what_its_image_has() {
         let folder = tempfile::tempdir().expect("a folder");
         let server = folder.path().join("valkey-server");
-        std::fs::write(&server, "#!/bin/sh\necho Valkey server v=8.0.1 sha=0\n").expect("written");
-        std::fs::set_permissions(&server, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("made a program");
+        crate::write_script(&server, "#!/bin/sh\necho Valkey server v=8.0.1 sha=0\n");
         let image = programs().with("valkey/valkey:8", &server).image("valkey/valkey:8").expect("stands");
         assert_eq!((image.command, image.directories[Path::new("/data")]), (vec!["valkey-server".to_owned()], (0o755, 999, 999)));
         assert!(image.programs.contains_key("valkey-server") && image.programs[REAL] == server);
@@ -461,8 +460,7 @@ mod tests {
     fn another_redis_server_of_the_users_has_what_the_official_image_has() {
         let folder = tempfile::tempdir().expect("a folder");
         let server = folder.path().join("redis-server");
-        std::fs::write(&server, "#!/bin/sh\necho Redis server v=6.2.1 sha=0\n").expect("written");
-        std::fs::set_permissions(&server, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("made a program");
+        crate::write_script(&server, "#!/bin/sh\necho Redis server v=6.2.1 sha=0\n");
         let programs = programs().with("redis:8.2-alpine", &server);
         let image = programs.image("docker.io/library/redis:8.2-alpine").expect("stands");
         assert_eq!((&image.programs[REAL], image.directories[Path::new("/data")]), (&server, (0o755, 999, 1000)));

@@ -2,7 +2,7 @@
 
 use super::{super::skeleton, libraries::Form, *};
 use rstest::{fixture, rstest};
-use std::{io::Read as _, os::unix::fs::PermissionsExt as _};
+use std::io::Read as _;
 use tar::Archive;
 use tempfile::TempDir;
 
@@ -61,8 +61,7 @@ impl Scene {
 
     fn script(&self, name: &str, content: &str) -> PathBuf {
         let path = self.folder.path().join(name);
-        fs::write(&path, content).expect("written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("allowed");
+        crate::write_script(&path, content);
         path
     }
 }

@@ -330,7 +330,7 @@ pub(in crate::targets::kube) async fn delete(tool: &str, name: &str) -> anyhow::
 mod tests {
     use super::*;
     use rstest::rstest;
-    use std::{fs, os::unix::fs::PermissionsExt as _};
+    use std::fs;
 
     /// A tool and a Docker that write down how they were called and answer as the real ones do.
     fn recorder(folder: &Path) -> PathBuf {
@@ -349,8 +349,7 @@ case "$1 $2" in
   'exec node-2') cat "$(dirname "$0")/second" ;;
 esac
 "#;
-        fs::write(&path, script).expect("written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("made executable");
+        crate::write_script(&path, script);
         path
     }
 
