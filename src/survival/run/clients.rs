@@ -206,15 +206,20 @@ impl Run {
     }
 }
 
-/// Groups consecutive writes by outcome. An answer such as NOGROUP is left out: it is neither a write nor an outage.
+/// Groups consecutive writes by outcome. An answer such as NOGROUP is neither a write nor a failure: only the wait for it counts.
 fn summarise(writes: &[Write], lost: &BTreeSet<u64>, to_ms: impl Fn(u64) -> u64) -> Vec<Writes> {
-    let mut writes: Vec<&Write> = writes.iter().filter(|write| write.is_acknowledged() || write.is_missed()).collect();
+    let mut writes: Vec<&Write> = writes.iter().collect();
     // With several connections, answers come in another order than the writes were sent.
-    writes.sort_by_key(|write| if write.is_acknowledged() { write.answered_unix_ns } else { write.sent_unix_ns });
-    let (mut groups, mut acknowledged_ms) = (Vec::<Writes>::new(), 0);
+    writes.sort_by_key(|write| if write.is_missed() { write.sent_unix_ns } else { write.answered_unix_ns });
+    let (mut groups, mut acknowledged_ms, mut first_sent_ms) = (Vec::<Writes>::new(), 0, u64::MAX);
     for write in writes {
+        let sent_ms = std::mem::replace(&mut first_sent_ms, u64::MAX).min(to_ms(write.sent_unix_ns));
+        if !write.is_acknowledged() && !write.is_missed() {
+            first_sent_ms = sent_ms;
+            continue;
+        }
         let at_ms = to_ms(write.answered_unix_ns);
-        let since_ms = write.is_acknowledged().then(|| std::mem::replace(&mut acknowledged_ms, at_ms).max(to_ms(write.sent_unix_ns)));
+        let since_ms = write.is_acknowledged().then(|| std::mem::replace(&mut acknowledged_ms, at_ms).max(sent_ms));
         let waits = Vec::from_iter(since_ms.filter(|since_ms| since_ms + WAIT_MS <= at_ms).map(|since_ms| since_ms..at_ms));
         let (outcome, server) = match &write.fate {
             Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => (WriteOutcome::Lost, write.run_id.as_deref()),
@@ -237,24 +242,37 @@ mod tests {
     use super::*;
     use crate::traffic::WriteKind;
 
+    fn write(fate: Fate, sent_unix_ns: u64, answered_unix_ns: u64) -> Write {
+        let kind = WriteKind::Group { group: "workers".into() };
+        Write {
+            seed: 1,
+            number: sent_unix_ns,
+            writer: 0,
+            db: 0,
+            key: "jobs".into(),
+            kind,
+            fate,
+            sent_unix_ns,
+            answered_unix_ns,
+            run_id: None,
+        }
+    }
+
+    #[test]
+    fn a_pause_counts_if_the_request_that_waited_gets_nogroup() {
+        let nogroup = write(Fate::Refused { reason: "NOGROUP No such key".into() }, 20, 900);
+        let writes = [write(Fate::Acknowledged, 0, 1), nogroup, write(Fate::Acknowledged, 901, 902), write(Fate::Acknowledged, 2000, 2001)];
+        let waits = summarise(&writes, &BTreeSet::new(), |time| time).into_iter().flat_map(|group| group.waits);
+        assert_eq!(waits.map(|wait| (wait.start, wait.end)).collect::<Vec<_>>(), [(20, 902)]);
+    }
+
     #[rstest::rstest]
     #[case("NOGROUP No such key", false)]
     #[case("BUSYGROUP Consumer Group name already exists", false)]
     #[case("READONLY You can't write against a read only replica.", true)]
     #[case("LOADING Redis is loading the dataset in memory", true)]
     fn an_answer_about_a_consumer_group_is_no_outage(#[case] reason: &str, #[case] is_outage: bool) {
-        let writes = [(1, Fate::Acknowledged), (2, Fate::Refused { reason: reason.into() })].map(|(number, fate)| Write {
-            seed: 1,
-            number,
-            writer: 0,
-            db: 0,
-            key: "jobs".into(),
-            kind: WriteKind::Group { group: "workers".into() },
-            fate,
-            sent_unix_ns: number,
-            answered_unix_ns: number,
-            run_id: None,
-        });
+        let writes = [write(Fate::Acknowledged, 1, 1), write(Fate::Refused { reason: reason.into() }, 2, 2)];
         let last = summarise(&writes, &BTreeSet::new(), |time| time).pop().expect("a group");
         assert_eq!(matches!(last.outcome, WriteOutcome::Failed(_)), is_outage);
     }
