@@ -97,7 +97,7 @@ impl World {
         }
         // A cluster has other masters for its other slots.
         let is_rival = |member: &Member| member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod);
-        let view = loop {
+        let mut view = loop {
             let view = run.poll().await?;
             let rival = view.redis().find(|(member, redis)| is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0));
             if let Some((other, _)) = rival {
@@ -109,8 +109,14 @@ impl World {
             }
             crate::wait::pause(POLL).await;
         };
-        if !view.members.iter().any(|member| member.pod == old && !member.is_sentinel && is_elected(&view, member)) {
-            return Err(Failure::broken(format!("{old} is gone, or most Sentinels do not name it: {view}")));
+        while !view.members.iter().any(|member| member.pod == old && !member.is_sentinel && is_elected(&view, member)) {
+            // Sentinels on a busy machine may miss a poll.
+            let is_incomplete = view.members.iter().any(|member| member.is_sentinel && !member.answers());
+            if !is_incomplete || until.elapsed() > RECONNECT {
+                return Err(Failure::broken(format!("{old} is gone, or most Sentinels do not name it: {view}")));
+            }
+            crate::wait::pause(POLL).await;
+            view = run.poll().await?;
         }
         if run.saw_tilt() {
             return Err(unless_stalled(&run, Failure::violated(format!("{old} stayed master while no failover was possible"))));

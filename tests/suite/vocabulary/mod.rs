@@ -140,6 +140,20 @@ fn a_replica_takes_over_unless_the_settings_prevent_it(
     }
 }
 
+#[rstest]
+#[case::for_a_moment(8, "holds")]
+#[case::for_good(600, "broken")]
+#[ignore = "slow: runs Sentinels"]
+fn silent_sentinels_get_time_to_confirm_that_the_master_stayed(#[case] seconds: u32, #[case] standing: &str) {
+    let start = "exec redis-server /tmp/sentinel.conf";
+    let pause = format!("until redis-cli get pause | grep -qx yes; do sleep 0.2; done; redis-cli -p 26379 client pause {seconds}000");
+    let manifests = read("fixtures/survival/control-sentinel/redis.yaml").replace(start, &format!("({pause}) & {start}"));
+    let steps = "Given Redis runs\nAnd Redis answers \"SET pause yes\" with \"OK\"\nThen the master stays the same for 3 seconds";
+    let report = Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n"), ("redis.yaml", manifests), &[]);
+    report.stands(&[standing]);
+    assert_eq!(report.0.to_string().contains("most Sentinels do not name it"), standing == "broken", "{:#}", report.0);
+}
+
 /// Without a Service for the Sentinels, a new client follows the pod's address while the old one still waits for its timeout.
 #[test]
 #[ignore = "slow: runs Sentinels"]
