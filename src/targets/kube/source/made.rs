@@ -58,7 +58,7 @@ impl Maker {
     }
 }
 
-/// A tool and its command lines, in which `NAME` stands for the cluster's name, and `CONFIG`, `KUBECONFIG` and `IMAGE` for what they say.
+/// A tool and its command lines, in which `NAME` stands for the cluster's name, and other words in capitals for what they say.
 struct Tool {
     /// The program's name, which is also the target's.
     name: &'static str,
@@ -82,7 +82,7 @@ static KIND: Tool = Tool {
     create: "create cluster --name NAME --kubeconfig KUBECONFIG --config CONFIG --wait 180s",
     list: "get clusters",
     kubeconfig: "get kubeconfig --name NAME",
-    load: "load image-archive IMAGE --name NAME",
+    load: "load image-archive IMAGE --name NAME --nodes NODES",
     takes_partial_archives: true,
     delete: "delete cluster --name NAME",
     nodes: ["label=io.x-k8s.kind.cluster", "label=io.x-k8s.kind.role"],
@@ -117,6 +117,7 @@ pub struct Made {
     keep: bool,
     /// Where the files are written that make the cluster and reach it.
     folder: PathBuf,
+    cores: usize,
     debt: Mutex<Option<Debt>>,
 }
 
@@ -131,7 +132,8 @@ impl Made {
             Maker::K3d => &K3D,
         };
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
-        Ok(Self { tool, program, docker, name, keep, folder, debt: Mutex::default() })
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Ok(Self { tool, program, docker, name, keep, folder, cores, debt: Mutex::default() })
     }
 
     async fn check_docker(&self) -> anyhow::Result<()> {
@@ -168,15 +170,22 @@ impl Made {
         Ok(())
     }
 
-    /// Whether every node has an image with this id or layer under that full name: to bring one takes ten seconds. A node that does not answer is taken not to have it.
-    async fn has(&self, name: &str, id: &str) -> bool {
+    /// The names of the nodes, stopped ones included.
+    async fn nodes(&self) -> anyhow::Result<Vec<String>> {
         let [label, others] = self.tool.nodes;
         let cluster = format!("{label}={}", self.name);
-        let nodes = self.docker.run(&["ps", "--format", "{{.Names}}", "--filter", &cluster, "--filter", others], TIMEOUT).await;
-        let nodes = nodes.unwrap_or_default();
+        let names = self.docker.run(&["ps", "--all", "--format", "{{.Names}}", "--filter", &cluster, "--filter", others], TIMEOUT).await?;
+        let nodes: Vec<String> = names.lines().filter(|name| !name.ends_with("-external-load-balancer")).map(Into::into).collect();
+        anyhow::ensure!(!nodes.is_empty(), "Docker has no node of cluster {}", self.name);
+        Ok(nodes)
+    }
+
+    /// Whether every node has an image with this id or layer under that full name: to bring one takes ten seconds. A node that does not answer is taken not to have it.
+    async fn has(&self, name: &str, id: &str) -> bool {
+        let nodes = self.nodes().await.unwrap_or_default();
         let filter = format!("name=={name}");
         let manifests =
-            nodes.lines().map(|node| async { self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], TIMEOUT).await });
+            nodes.iter().map(|node| async { self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], TIMEOUT).await });
         let manifests = join_all(manifests).await;
         !manifests.is_empty() && manifests.iter().all(|manifest| manifest.as_ref().is_ok_and(|manifest| manifest.contains(id)))
     }
@@ -208,13 +217,17 @@ impl Made {
         self.load(&file, &written).await
     }
 
+    /// Imports one image at a time, with kind on one node per core. More imports stall the API server, and with it running scenarios.
     async fn import(&self, archive: &str, name: &str) -> anyhow::Result<()> {
-        // Imports of k3d disturb each other, and it only logs a failure.
-        static K3D_IMPORT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-        let turn = if self.tool.name == K3D.name { Some(K3D_IMPORT.lock().await) } else { None };
-        self.program.run(&words(self.tool.load, &self.name, &[("IMAGE", archive)]), LOAD).await?;
+        static IMPORT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let _turn = IMPORT.lock().await;
+        let is_kind = self.tool.name == KIND.name;
+        for nodes in self.nodes().await?.chunks(if is_kind { self.cores } else { usize::MAX }) {
+            self.program.run(&words(self.tool.load, &self.name, &[("IMAGE", archive), ("NODES", &nodes.join(","))]), LOAD).await?;
+        }
+        // k3d only logs a failure.
         anyhow::ensure!(
-            turn.is_none() || self.has(name, "sha256:").await,
+            is_kind || self.has(name, "sha256:").await,
             "k3d did not import {name} on every node; see `k3d image import --verbose`"
         );
         Ok(())
@@ -344,7 +357,7 @@ case "$1 $2" in
   'image import') [ -e "$(dirname "$0")/fails" ] || echo sha256:0 >"$(dirname "$0")/second" ;;
   'version --format') echo linux/amd64 ;;
   'image inspect') echo sha256:3c ;;
-  'ps --format') echo node-1 && echo node-2 ;;
+  'ps --all') echo node-1 && echo conformance-external-load-balancer && echo node-2 ;;
   'exec node-1') echo '{"config":{"digest":"sha256:1a"}}' ;;
   'exec node-2') cat "$(dirname "$0")/second" ;;
 esac
@@ -356,15 +369,26 @@ esac
     fn source(tool: &'static Tool, folder: &Path) -> Made {
         let path = recorder(folder);
         let (name, folder) = ("conformance".to_owned(), folder.to_path_buf());
-        Made { tool, program: Program { path: path.clone() }, docker: Program { path }, name, keep: false, folder, debt: Mutex::default() }
+        Made {
+            tool,
+            program: Program { path: path.clone() },
+            docker: Program { path },
+            name,
+            keep: false,
+            folder,
+            cores: 1,
+            debt: Mutex::default(),
+        }
     }
 
     #[rstest]
     #[case(
         &KIND,
         "get clusters\ncreate cluster --name conformance --kubeconfig FOLDER/kubeconfig --config FOLDER/kind.yaml --wait 180s\n\
-         get kubeconfig --name conformance\nload image-archive /tmp/a.tar --name conformance\n\
-         load image-archive /tmp/sha256:2b.tar --name conformance\ndelete cluster --name conformance\n"
+         get kubeconfig --name conformance\nload image-archive /tmp/a.tar --name conformance --nodes node-1\n\
+         load image-archive /tmp/a.tar --name conformance --nodes node-2\n\
+         load image-archive /tmp/sha256:2b.tar --name conformance --nodes node-1\n\
+         load image-archive /tmp/sha256:2b.tar --name conformance --nodes node-2\ndelete cluster --name conformance\n"
     )]
     #[case(
         &K3D,
