@@ -329,7 +329,8 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
 
 /// Deletes the resources of a definition that a run has installed. Their operator goes too, and would leave its finalizers for ever.
 async fn release(kind: &Kind) -> kube::Result<()> {
-    for resource in kind.everywhere().list(&ListParams::default()).await? {
+    // The first request for a custom resource starts its watch cache. Until that is ready, a list without a limit gets 429.
+    for resource in kind.everywhere().list(&ListParams::default().limit(u32::MAX)).await? {
         let (api, name) = (kind.api(&resource.namespace().unwrap_or_default()), resource.name_any());
         gone(api.delete(&name, &DeleteParams::default()).await)?;
         gone(api.patch(&name, &PatchParams::default(), &Patch::Merge(json!({ "metadata": { "finalizers": null } }))).await)?;
