@@ -97,11 +97,14 @@ impl World {
         }
         // A cluster has other masters for its other slots.
         let is_rival = |member: &Member| member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod);
+        let rival = |view: &View| {
+            let rival = view.redis().find(|(member, redis)| is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0));
+            rival.map(|(member, _)| member.pod.clone())
+        };
         let mut view = loop {
             let view = run.poll().await?;
-            let rival = view.redis().find(|(member, redis)| is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0));
-            if let Some((other, _)) = rival {
-                let failure = Failure::violated(format!("{} was made master in the place of {old}", other.pod));
+            if let Some(other) = rival(&view) {
+                let failure = Failure::violated(format!("{other} was made master in the place of {old}"));
                 return Err(failure.pointing_to(self.stage.place_of_monitor()));
             }
             if Instant::now() >= until {
@@ -117,6 +120,9 @@ impl World {
             }
             crate::wait::pause(POLL).await;
             view = run.poll().await?;
+            if let Some(other) = rival(&view) {
+                return Err(Failure::broken(format!("{other} was made master while Sentinels did not answer: {view}")));
+            }
         }
         if run.saw_tilt() {
             return Err(unless_stalled(&run, Failure::violated(format!("{old} stayed master while no failover was possible"))));
