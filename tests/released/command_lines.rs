@@ -76,3 +76,9 @@ fn every_exit_code_still_means_the_same() {
         assert!(Exit::ALL.iter().any(|exit| exit.code() == code && exit.to_string() == name), "{code} no longer means {name}");
     }
 }
+
+#[test]
+fn a_removed_redis_may_still_be_accepted() {
+    let output = shop::run(shop::folder().path(), include_str!("removal.sh"));
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "4\n0\n", "{}", String::from_utf8_lossy(&output.stderr));
+}

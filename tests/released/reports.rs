@@ -294,3 +294,22 @@ fn a_fix_keeps_its_values_and_steps() {
     let fix: redis_conformance::verdict::finding::Fix = serde_json::from_value(released.clone()).expect("a fix");
     assert_eq!(json!(fix), released);
 }
+
+#[test]
+fn a_side_check_still_leaves_its_guarantee_not_tested() {
+    let output = shop::run(shop::folder().path(), include_str!("side-check.sh"));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let report = json(&String::from_utf8_lossy(&output.stdout));
+    assert_eq!([0, 1].map(|index| &report["guarantees"][index]["standing"]), ["not-proven", "holds-in-part"]);
+    are_as_listed("guarantees.scenarios.findings.gap\tsometimes\tstring\tonly-side-checks", &[report]);
+}
+
+#[test]
+fn a_use_may_still_come_from_a_dependency_or_a_name() {
+    for origin in ["dependency", "name"] {
+        let mut result = json(include_str!("cache/verdict.json"))["scenarios"][0]["survival"].take();
+        result["use"] = json!({"kind": "queue", "origin": origin, "evidence": "why"});
+        let read: redis_conformance::verdict::survival::Survival = serde_json::from_value(result).expect(origin);
+        assert_eq!(json!(read)["use"]["origin"], origin);
+    }
+}
