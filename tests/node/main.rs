@@ -3,6 +3,10 @@
 //! Has its own `main`, since the node must be entered before any thread exists.
 
 mod control;
+#[path = "../support/official.rs"]
+mod official;
+#[path = "../support/registry.rs"]
+mod registry;
 mod runtime;
 
 use anyhow::Result;

@@ -1,5 +1,9 @@
-//! Images through the whole program, from a registry that each test serves on this machine: pulled, kept and removed, or not to be had.
+//! Images through the whole program, from a registry on this machine: pulled, kept and removed, or not to be had.
 
+use crate::{
+    official,
+    registry::{LOGIN, Registry},
+};
 use redis_conformance::wait::{Look, TimedOut, Until};
 use rstest::rstest;
 use serde_json::json;
@@ -9,6 +13,7 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
+    os::unix::fs::MetadataExt as _,
     path::Path,
     process::{Command, Output, Stdio},
     sync::Arc,
@@ -18,26 +23,15 @@ use std::{
 use tempfile::TempDir;
 use tokio_rustls::rustls;
 
-const UNKNOWN: &str = "404 x\r\n";
-const LOGIN: &str = "401 x\r\nWWW-Authenticate: Basic realm=\"x\"\r\n";
-const FOUND: &str = "200 x\r\n";
-
-/// What a registry answers to a path: the status with headers, and the body.
-type Contents = BTreeMap<String, (&'static str, Vec<u8>)>;
+/// What a faulty registry answers to a path.
+type Contents = BTreeMap<String, Vec<u8>>;
 
 fn digest(content: &[u8]) -> String {
     let digest: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
     format!("sha256:{digest}")
 }
 
-/// A registry with one image, `x/y:1`, and `change`.
-fn registry(architecture: &str, change: impl FnOnce(&mut Contents)) -> String {
-    let mut contents = Contents::new();
-    let mut add = |path: String, content: Vec<u8>| {
-        let blob = json!({ "digest": digest(&content), "size": content.len() });
-        contents.insert(format!("/v2/x/y/{path}"), (FOUND, content));
-        blob
-    };
+fn layer() -> Vec<u8> {
     let mut layer = tar::Builder::new(Vec::new());
     let mut file = tar::Header::new_gnu();
     file.set_size(4);
@@ -46,13 +40,30 @@ fn registry(architecture: &str, change: impl FnOnce(&mut Contents)) -> String {
     file.set_gid(0);
     file.set_mtime(0);
     layer.append_data(&mut file, "file", &b"text"[..]).expect("in memory");
-    let layer = layer.into_inner().expect("in memory");
-    let config = json!({ "os": "linux", "architecture": architecture, "config": {} }).to_string().into_bytes();
-    let (layer, config) = (add(format!("blobs/{}", digest(&layer)), layer), add(format!("blobs/{}", digest(&config)), config));
-    add("manifests/1".into(), json!({ "config": config, "layers": [layer] }).to_string().into_bytes());
-    add("tags/list".into(), json!({ "tags": ["1.1", "2"] }).to_string().into_bytes());
-    change(&mut contents);
-    serve(contents)
+    layer.into_inner().expect("in memory")
+}
+
+/// A private registry with the images `x/y:1.1`, and `x/y:vax` for another machine.
+fn registry() -> Registry {
+    let registry = Registry::start(true);
+    registry.push("x/y", "1.1", &json!({}), &[layer()]);
+    registry.push("x/y", "vax", &json!({ "architecture": "vax" }), &[layer()]);
+    registry
+}
+
+/// Stores a login as `docker login` does.
+fn log_in(folder: &Path, registry: &Registry, login: &str) {
+    fs::write(folder.join("config.json"), json!({ "auths": { &registry.host: { "auth": login } } }).to_string()).expect("written");
+}
+
+/// A registry that damages the layer of its image `x/y:1`. Returns the host.
+fn faulty(damage: impl FnOnce(&mut Vec<u8>)) -> String {
+    let (mut layer, config) = (layer(), b"{}".to_vec());
+    let blob = |content: &[u8]| json!({ "digest": digest(content), "size": content.len() });
+    let manifest = json!({ "config": blob(&config), "layers": [blob(&layer)] }).to_string().into_bytes();
+    let [layer_path, config_path] = [&layer, &config].map(|content| format!("/v2/x/y/blobs/{}", digest(content)));
+    damage(&mut layer);
+    serve([("/v2/x/y/manifests/1".to_owned(), manifest), (config_path, config), (layer_path, layer)].into())
 }
 
 /// Serves the contents as long as the tests run; gives the host.
@@ -74,9 +85,9 @@ fn answer(mut stream: TcpStream, contents: &Contents) -> std::io::Result<()> {
     let line = lines.next().transpose()?.unwrap_or_default();
     while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
     let path = line.split(' ').nth(1).unwrap_or_default();
-    let (head, body) = contents.get(path).map_or((UNKNOWN, &[][..]), |(head, body)| (head, body));
+    let (status, body) = contents.get(path).map_or((404, &[][..]), |body| (200, body));
     let stops = body.ends_with("…".as_bytes());
-    write!(stream, "HTTP/1.1 {head}Connection: close\r\nContent-Length: {}\r\n\r\n", body.len() + usize::from(stops))?;
+    write!(stream, "HTTP/1.1 {status} x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len() + usize::from(stops))?;
     if !line.starts_with("HEAD") {
         stream.write_all(body)?;
     }
@@ -84,10 +95,6 @@ fn answer(mut stream: TcpStream, contents: &Contents) -> std::io::Result<()> {
         stream.read_exact(&mut [0])?;
     }
     Ok(())
-}
-
-fn here() -> &'static str {
-    if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }
 }
 
 /// The program in a folder of its own, with a cache there.
@@ -100,6 +107,7 @@ fn program(folder: &Path, arguments: &[&str]) -> Command {
 fn within(folder: &Path, mut command: Command) -> Command {
     command.current_dir(folder).stdin(Stdio::null()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
     command.env("XDG_CACHE_HOME", folder).env("DOCKER_CONFIG", folder).env("REGISTRY_AUTH_FILE", folder.join("auth.json"));
+    command.env("DOCKER_HOST", format!("unix://{}/no-docker", folder.display()));
     command
 }
 
@@ -126,19 +134,71 @@ fn folder_with_pod(image: &str) -> TempDir {
     folder
 }
 
+fn is_not_tested(folder: &Path, reason: &str) {
+    let (code, report, told) = run(folder, &["verify", "pod.yaml"]);
+    assert_eq!(code, Some(4), "{report}{told}");
+    assert_eq!(report.matches(reason).count(), 1, "{report}{told}");
+    assert_eq!((kept(folder, "partial"), kept(folder, "references")), (0, 0));
+}
+
 #[rstest]
-#[case::login(registry(here(), |all| all.values_mut().for_each(|answer| answer.0 = LOGIN)), "without a login; run `docker login")]
-#[case::unknown_tag(registry(here(), |all| drop(all.remove("/v2/x/y/manifests/1"))), "did you mean the tag 1.1?")]
-#[case::other_machines(registry("vax", |_| ()), "only for linux/vax")]
-#[case::damaged(registry(here(), |all| all.values_mut().for_each(|(_, body)| if body.len() > 1000 { body[0] ^= 1 })), "sent damaged data")]
+#[case::no_login("1.1", None, "without a login; run `docker login")]
+#[case::wrong_password("1.1", Some("dGVzdGVyOndyb25n"), "to the user who is logged in; run `docker login")]
+#[case::unknown_tag("1", Some(LOGIN), "did you mean the tag 1.1?")]
+#[case::other_machines("vax", Some(LOGIN), "only for linux/vax")]
+fn an_image_that_cannot_be_had_leaves_the_verdict_open_and_says_why_once(
+    #[case] tag: &str,
+    #[case] login: Option<&str>,
+    #[case] reason: &str,
+) {
+    let registry = registry();
+    let folder = folder_with_pod(&format!("{}/x/y:{tag}", registry.host));
+    if let Some(login) = login {
+        log_in(folder.path(), &registry, login);
+    }
+    is_not_tested(folder.path(), reason);
+}
+
+#[rstest]
+#[case::damaged(faulty(|layer| layer[0] ^= 1), "sent damaged data")]
 // No system gives this port to anybody who asks for any.
 #[case::down("127.0.0.1:1".into(), "the registry 127.0.0.1:1 cannot be reached: nothing answers at its address")]
-fn an_image_that_cannot_be_had_leaves_the_verdict_open_and_says_why_once(#[case] host: String, #[case] expected: &str) {
-    let folder = folder_with_pod(&format!("{host}/x/y:1"));
-    let (code, report, told) = run(folder.path(), &["verify", "pod.yaml"]);
-    assert_eq!(code, Some(4), "{report}{told}");
-    assert_eq!(report.matches(expected).count(), 1, "{report}{told}");
-    assert_eq!((kept(folder.path(), "partial"), kept(folder.path(), "references")), (0, 0));
+fn a_faulty_registry_leaves_the_verdict_open_and_says_why_once(#[case] host: String, #[case] reason: &str) {
+    is_not_tested(folder_with_pod(&format!("{host}/x/y:1")).path(), reason);
+}
+
+/// Runs `"$@"` as a user with subordinate ids, who exists only in this mount namespace. The program's own folder may be closed to that user.
+const AS_USER: &str = r#"set -e
+echo "tester:x:4711:4711::$PWD:/bin/sh" | cat /etc/passwd - >passwd
+echo tester:200000:65536 | tee subuid >subgid
+mkdir bin && touch bin/redis-conformance && chown -R 4711:4711 . && chown 0:0 passwd subuid subgid
+for file in passwd subuid subgid; do mount --bind $file /etc/$file; done
+mount --bind "$0" bin/redis-conformance
+HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups bin/redis-conformance "$@""#;
+
+#[test]
+#[ignore = "slow: a failover of a Sentinel set"]
+fn an_ordinary_user_verifies_a_sentinel_set_with_the_image_of_a_private_registry() {
+    let (folder, registry, (config, layer)) = (tempfile::tempdir().expect("a folder"), Registry::start(true), official::redis());
+    let digest = registry.push("library/redis", "7-alpine", &config, &[layer]);
+    log_in(folder.path(), &registry, LOGIN);
+    let config = json!({ "registries": { "mirrors": { "docker.io": format!("http://{}", registry.host) } } });
+    fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
+    let manifests = include_str!("../../fixtures/survival/control-sentinel/redis.yaml");
+    let through_entrypoint = manifests.replace(r#"exec redis-server "$@""#, r#"exec docker-entrypoint.sh redis-server "$@""#);
+    assert_ne!(manifests, through_entrypoint);
+    fs::write(folder.path().join("redis.yaml"), through_entrypoint).expect("written");
+    let mut verify = program(folder.path(), &[]);
+    if folder.path().metadata().expect("its owner").uid() == 0 {
+        verify = within(folder.path(), Command::new("unshare"));
+        verify.args(["--mount", "sh", "-c", AS_USER, env!("CARGO_BIN_EXE_redis-conformance")]);
+    }
+    let output = verify.args(["verify", "redis.yaml", "--event", "pod-deleted", "-v"]).output().expect("the program");
+    let report = (text(&output.stdout) + &text(&output.stderr)).split_whitespace().collect::<Vec<_>>().join(" ");
+    println!("{}{}", text(&output.stdout), text(&output.stderr));
+    assert_eq!(output.status.code(), Some(0));
+    assert!(report.contains(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}")) && !report.contains("in its place"));
+    assert_ne!(folder.path().join("redis-conformance/images").metadata().expect("the cache").uid(), 0);
 }
 
 /// A server with a self-signed certificate, which answers nothing. Returns its port.
@@ -166,18 +226,17 @@ fn a_stand_in_replaces_an_image_only_during_an_outage(#[case] port: u16, #[case]
     let config = format!("registries: {{mirrors: {{docker.io: 'https://127.0.0.1:{port}'}}}}");
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
     let arguments = ["verify", "pod.yaml", "--event", "container-killed"];
-    let output = program(folder.path(), &arguments)
-        .env("DOCKER_HOST", format!("unix://{}/no-docker", folder.path().display()))
-        .output()
-        .expect("the program");
+    let output = program(folder.path(), &arguments).output().expect("the program");
     let report = text(&output.stdout) + &text(&output.stderr);
     assert!(output.status.code() == Some(code) && report.contains(expected), "{report}");
 }
 
 #[test]
 fn images_are_pulled_listed_and_removed() {
-    let image = format!("{}/x/y:1", registry(here(), |_| ()));
+    let registry = registry();
+    let image = format!("{}/x/y:1.1", registry.host);
     let folder = folder_with_pod(&image);
+    log_in(folder.path(), &registry, LOGIN);
     let (code, pulled, told) = run(folder.path(), &["images", "pull", "pod.yaml"]);
     assert_eq!((code, told.lines().next()), (Some(0), Some(format!("pulling {image}, 2.1 kB").as_str())), "{pulled}{told}");
     assert!(pulled.starts_with(&format!("{image}@sha256:")), "{pulled}");
@@ -191,7 +250,9 @@ fn images_are_pulled_listed_and_removed() {
 
 #[test]
 fn a_full_disk_is_named_with_the_remedy_and_nothing_half_written_stays() {
-    let image = format!("{}/x/y:1", registry(here(), |_| ()));
+    let registry = Registry::start(false);
+    registry.push("x/y", "1", &json!({}), &[layer()]);
+    let image = format!("{}/x/y:1", registry.host);
     let folder = tempfile::tempdir().expect("a folder");
     // Each file takes a page: the disk fills during the download at first, and with more pages during unpacking.
     let script = r#"mount -t tmpfs -o "nr_blocks=$2" disk "$PWD" && cd "$PWD" && "$0" images pull "$1"
@@ -207,9 +268,14 @@ echo "exit $?" && find redis-conformance/images/partial redis-conformance/images
 }
 
 #[rstest]
-#[case::down("127.0.0.1:1".into(), 0, "keeps all 300 writes")]
-#[case::without_the_tag(serve(Contents::new()), 4, "has no image")]
-fn the_redis_of_this_machine_stands_in_only_without_a_registry(#[case] host: String, #[case] exit: i32, #[case] expected: &str) {
+#[case::down(None, 0, "keeps all 300 writes")]
+#[case::without_the_tag(Some(Registry::start(false)), 4, "has no image")]
+fn the_redis_of_this_machine_stands_in_only_without_a_registry(
+    #[case] registry: Option<Registry>,
+    #[case] exit: i32,
+    #[case] expected: &str,
+) {
+    let host = registry.as_ref().map_or("127.0.0.1:1", |registry| &registry.host);
     let folder = tempfile::tempdir().expect("a folder");
     let compose = "services:\n  redis:\n    image: redis:7-of-no-docker\n";
     fs::write(folder.path().join("compose.yaml"), compose).expect("written");
@@ -221,12 +287,9 @@ fn the_redis_of_this_machine_stands_in_only_without_a_registry(#[case] host: Str
 
 #[tokio::test]
 async fn an_interrupted_pull_ends_at_once_and_leaves_nothing() {
-    let host = registry(here(), |all| {
-        for (_, body) in all.values_mut().filter(|(_, body)| body.len() > 1000) {
-            let end = body.len() - "…".len() - 1;
-            body.truncate(end);
-            body.extend("…".as_bytes());
-        }
+    let host = faulty(|layer| {
+        layer.truncate(layer.len() - "…".len() - 1);
+        layer.extend("…".as_bytes());
     });
     let folder = tempfile::tempdir().expect("a folder");
     let mut pull = program(folder.path(), &["images", "pull", &format!("{host}/x/y:1")]).spawn().expect("the program");

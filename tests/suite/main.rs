@@ -22,7 +22,11 @@ mod manifest_mutations;
 mod manifest_roles;
 mod manual;
 mod mutants;
+#[path = "../support/official.rs"]
+mod official;
 mod passwords;
+#[path = "../support/registry.rs"]
+mod registry;
 mod repository;
 mod runbook;
 mod servers;
