@@ -152,8 +152,8 @@ pub enum ImageError {
         /// What is wrong with it.
         reason: String,
     },
-    /// Docker on this machine has the image, but does not give it.
-    #[error("`docker save {reference}` failed: {reason}")]
+    /// Docker on this machine answers with an error, or hangs.
+    #[error("Docker fails to give {reference}: {reason}; restart Docker, or stop it to test the registry's image")]
     Docker {
         /// The image.
         reference: String,

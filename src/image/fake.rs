@@ -1,4 +1,4 @@
-//! A small registry for tests. It serves what it is given, on this machine only, and remembers what it was asked.
+//! A registry for tests of failures and token logins. It serves what it is given, on this machine only, and remembers what it was asked.
 
 use super::digest::Digest;
 use serde_json::{Value, json};

@@ -19,6 +19,9 @@ mod manifest;
 mod near;
 mod proxy;
 mod pull;
+#[cfg(test)]
+#[path = "../../tests/support/registry.rs"]
+mod real;
 mod reference;
 mod registries;
 mod registry;
@@ -30,6 +33,7 @@ mod upkeep;
 
 pub use account::{Account, AccountError, account};
 pub use config::Config;
+pub(crate) use docker::Lookup;
 pub use docker::{Docker, STANDS_FOR};
 pub use error::ImageError;
 pub use pull::{Progress, Stage};

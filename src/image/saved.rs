@@ -127,7 +127,7 @@ fn manifest(files: &Files, image: &Saved) -> io::Result<String> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
     use crate::image::{Pull, Registries, fake::layer};
     use rstest::rstest;
@@ -135,7 +135,7 @@ pub(super) mod tests {
     use tempfile::TempDir;
 
     /// An archive with one image that has one file.
-    pub(in crate::image) fn saved(name: &str, text: &str) -> Vec<u8> {
+    fn saved(name: &str, text: &str) -> Vec<u8> {
         let own = String::from_utf8(layer(&[("file", Regular, text)])).unwrap();
         let config = json!({ "architecture": Platform::here().architecture, "os": "linux", "config": { "Cmd": [text] } }).to_string();
         let table = json!([{ "Config": "config.json", "RepoTags": [name], "Layers": ["one/layer.tar", "two/layer.tar"] }]).to_string();

@@ -215,7 +215,11 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::fake::{Fake, layer};
+    use crate::image::{
+        fake::{Fake, layer},
+        real::Registry,
+    };
+    use serde_json::json;
     use std::{sync::Barrier, thread};
     use tar::EntryType::Regular;
     use tempfile::TempDir;
@@ -230,9 +234,13 @@ mod tests {
         (folder, store)
     }
 
-    /// Everything for docker.io comes from `fake`.
-    fn mirrored(fake: &Fake) -> Registries {
-        Registries { mirrors: [("docker.io".to_owned(), format!("http://{}", fake.host))].into(), ..Registries::default() }
+    /// Everything for docker.io comes from `host`.
+    fn mirrored(host: &str) -> Registries {
+        Registries { mirrors: [("docker.io".to_owned(), format!("http://{host}"))].into(), ..Registries::default() }
+    }
+
+    fn push(registry: &Registry, layers: &[Vec<u8>]) -> String {
+        registry.push("x/y", "1", &json!({ "config": { "User": "7", "Cmd": ["1"] } }), layers)
     }
 
     fn get(store: &Store, policy: Pull, registries: &Registries) -> Result<Image, ImageError> {
@@ -245,37 +253,38 @@ mod tests {
 
     #[test]
     fn an_image_is_pulled_once_and_then_needs_no_request() {
-        let (fake, (_folder, store)) = (Fake::start(), cache());
-        let digest = fake.push("x/y", "1", &[file("old"), file("new")]);
-        let image = get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap();
-        assert_eq!((image.reference.as_str(), image.digest.clone()), ("docker.io/x/y:1", digest.to_string()));
+        let (registry, (_folder, store)) = (Registry::start(false), cache());
+        let digest = push(&registry, &[file("old"), file("new")]);
+        let image = get(&store, Pull::IfNotPresent, &mirrored(&registry.host)).unwrap();
+        assert_eq!((image.reference.as_str(), image.digest.clone()), ("docker.io/x/y:1", digest));
         assert_eq!((content(&image).as_str(), image.config.user.as_str(), image.config.command[0].as_str()), ("new", "7", "1"));
-        assert_eq!(fake.lines().len(), 4);
-        let again = get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap();
-        let never = get(&store, Pull::Never, &Registries { offline: true, ..mirrored(&fake) }).unwrap();
+        // The index, the manifest, the configuration and two layers.
+        assert_eq!(registry.requests().len(), 5);
+        let again = get(&store, Pull::IfNotPresent, &mirrored(&registry.host)).unwrap();
+        let never = get(&store, Pull::Never, &Registries { offline: true, ..mirrored(&registry.host) }).unwrap();
         assert_eq!((&again.tree, &never.tree, again.unchecked, never.unchecked), (&image.tree, &image.tree, None, None));
-        assert_eq!(fake.lines(), Vec::<String>::new());
+        assert_eq!(registry.requests(), Vec::<String>::new());
     }
 
     #[test]
     fn always_asks_for_the_digest_and_pulls_only_what_is_new() {
-        let (fake, (_folder, store)) = (Fake::start(), cache());
-        fake.push("x/y", "1", &[file("one")]);
-        let old = get(&store, Pull::Always, &mirrored(&fake)).unwrap();
-        fake.lines();
-        get(&store, Pull::Always, &mirrored(&fake)).unwrap();
-        assert_eq!(fake.lines(), ["HEAD /v2/x/y/manifests/1"]);
-        fake.push("x/y", "1", &[file("one"), file("two")]);
-        let new = get(&store, Pull::Always, &mirrored(&fake)).unwrap();
+        let (registry, (_folder, store)) = (Registry::start(false), cache());
+        push(&registry, &[file("one")]);
+        let old = get(&store, Pull::Always, &mirrored(&registry.host)).unwrap();
+        registry.requests();
+        get(&store, Pull::Always, &mirrored(&registry.host)).unwrap();
+        assert_eq!(registry.requests(), ["HEAD /v2/x/y/manifests/1"]);
+        push(&registry, &[file("one"), file("two")]);
+        let new = get(&store, Pull::Always, &mirrored(&registry.host)).unwrap();
         assert_eq!((content(&old).as_str(), content(&new).as_str()), ("one", "two"));
-        assert_eq!(fake.lines().iter().filter(|line| line.contains("/blobs/")).count(), 1);
+        assert_eq!(registry.requests().iter().filter(|line| line.contains("/blobs/")).count(), 1);
     }
 
     #[test]
     fn where_no_registry_answers_the_image_of_the_cache_is_used_and_says_so() {
         let (fake, (_folder, store)) = (Fake::start(), cache());
         fake.push("x/y", "1", &[file("old")]);
-        let registries = mirrored(&fake);
+        let registries = mirrored(&fake.host);
         get(&store, Pull::Always, &registries).unwrap();
         let offline = get(&store, Pull::Always, &Registries { offline: true, ..registries.clone() }).unwrap();
         assert_eq!(offline.unchecked.as_deref(), Some("no registry may be asked"));
@@ -299,8 +308,9 @@ mod tests {
 
     #[test]
     fn several_that_want_an_image_at_once_pull_it_once() {
-        let (fake, (folder, _)) = (Fake::start(), cache());
-        fake.push("x/y", "1", &[file("text")]);
+        let (registry, (folder, _)) = (Registry::start(false), cache());
+        push(&registry, &[file("text")]);
+        let registries = mirrored(&registry.host);
         let start = Barrier::new(4);
         thread::scope(|scope| {
             for _ in 0..4 {
@@ -308,20 +318,20 @@ mod tests {
                     // As another process: a store of its own has locks of its own.
                     let store = Store::open(&folder.path().join("cache")).unwrap();
                     start.wait();
-                    assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap()), "text");
+                    assert_eq!(content(&get(&store, Pull::IfNotPresent, &registries).unwrap()), "text");
                 });
             }
         });
-        assert_eq!(fake.lines().iter().filter(|line| line.contains("/blobs/")).count(), 2);
+        assert_eq!(registry.requests().iter().filter(|line| line.contains("/blobs/")).count(), 2);
     }
 
     #[test]
     fn what_a_killed_pull_left_is_removed_by_the_next_one() {
-        let (fake, (folder, store)) = (Fake::start(), cache());
-        fake.push("x/y", "1", &[file("text")]);
+        let (registry, (folder, store)) = (Registry::start(false), cache());
+        push(&registry, &[file("text")]);
         let left = folder.path().join("cache/partial/left");
         fs::create_dir_all(left.join("root")).unwrap();
-        get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap();
+        get(&store, Pull::IfNotPresent, &mirrored(&registry.host)).unwrap();
         assert!(!left.exists());
     }
 
@@ -337,25 +347,25 @@ mod tests {
             ([file("text"), file("text")].concat(), format!("{digest} has more than {0} bytes instead of {0}", cut + 1)),
         ] {
             fake.serve(&format!("/v2/x/y/blobs/{digest}"), &content);
-            let error = get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap_err();
+            let error = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap_err();
             assert!(matches!(&error, ImageError::Damaged { reason: said, .. } if *said == reason), "{error}");
             assert!(!store.blobs().path(&digest).exists());
             assert_eq!(fs::read_dir(folder.path().join("cache/partial")).unwrap().count(), 0);
         }
         fake.serve(&format!("/v2/x/y/blobs/{digest}"), &file("text"));
-        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap()), "text");
+        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "text");
     }
 
     #[test]
     fn a_layer_that_cannot_be_unpacked_leaves_no_tree() {
         let (fake, (folder, store)) = (Fake::start(), cache());
         fake.push("x/y", "1", &[file("text"), layer(&[("../file", Regular, "")])]);
-        let error = get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap_err();
+        let error = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap_err();
         assert_eq!(error.to_string(), "a layer of docker.io/x/y:1 cannot be unpacked: ../file: its path leads upwards");
         for part in ["partial", "references", "trees"] {
             assert_eq!(fs::read_dir(folder.path().join("cache").join(part)).unwrap().count(), 0);
         }
         fake.push("x/y", "1", &[file("corrected")]);
-        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake)).unwrap()), "corrected");
+        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "corrected");
     }
 }

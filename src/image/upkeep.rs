@@ -156,20 +156,18 @@ fn files(folder: &Path) -> io::Result<Vec<DirEntry>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::{
-        Image, Pull, Registries,
-        fake::{Fake, layer},
-    };
+    use crate::image::{Image, Pull, Registries, fake::layer, real::Registry};
     use tar::EntryType::Regular;
     use tempfile::TempDir;
 
     /// A cache with images that share a layer, each used after the one before.
     fn filled(tags: &[&str]) -> (TempDir, Store, Vec<Image>) {
-        let (fake, folder) = (Fake::start(), TempDir::new().unwrap());
+        let (registry, folder) = (Registry::start(false), TempDir::new().unwrap());
         let store = Store::open(folder.path()).unwrap();
         let pull = |tag: &&str| {
-            fake.push("x", tag, &[layer(&[("all", Regular, "1")]), layer(&[("own", Regular, &tag.repeat(10_000))])]);
-            store.image(&format!("{}/x:{tag}", fake.host), Pull::IfNotPresent, &Registries::default(), &|_| ()).unwrap()
+            let config = serde_json::json!({ "config": { "Cmd": [tag] } });
+            registry.push("x", tag, &config, &[layer(&[("all", Regular, "1")]), layer(&[("own", Regular, &tag.repeat(10_000))])]);
+            store.image(&format!("{}/x:{tag}", registry.host), Pull::IfNotPresent, &Registries::default(), &|_| ()).unwrap()
         };
         let images = tags.iter().map(pull).collect();
         (folder, store, images)

@@ -6,6 +6,12 @@ mod documents;
 mod features;
 mod independent;
 mod limits;
+#[cfg(feature = "docker")]
+#[path = "../support/official.rs"]
+mod official;
+#[cfg(feature = "docker")]
+#[path = "../support/registry.rs"]
+mod registry;
 #[path = "../support/report.rs"]
 mod report;
 mod trees;

@@ -1,6 +1,7 @@
 //! A cluster of one node, as `kind create cluster` makes it: the API server runs there, so that a run must not stop it for good.
 
 use crate::{
+    built::Built,
     cluster::{Cluster, report},
     report::outcomes,
     workers,
@@ -22,4 +23,11 @@ pub(crate) fn keeps_its_node() {
 pub(crate) fn finds_a_stuck_worker() {
     let cluster = Cluster::plain();
     workers::are_told_apart(&cluster.run(&workers::ARGUMENTS).output().expect("the program"));
+}
+
+pub(crate) fn runs_a_built_application() {
+    let cluster = Cluster::plain();
+    let file = cluster.folder.path().join("shop.yaml");
+    let _images = Built::workers(&file);
+    workers::are_told_apart(&cluster.run(&workers::ARGUMENTS[1..]).arg(file).output().expect("the program"));
 }

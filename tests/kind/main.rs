@@ -4,11 +4,15 @@
 //! cluster, one after the other, and have a `main` of their own so that it is deleted whatever becomes of them.
 
 mod alone;
+#[path = "../support/built.rs"]
+mod built;
 mod cluster;
 mod documents;
 mod existing;
 mod killed;
 mod measures;
+#[path = "../support/official.rs"]
+mod official;
 mod operator;
 mod refusals;
 #[path = "../support/report.rs"]
@@ -41,6 +45,7 @@ const ALL: &[Test] = &[
     ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     ("on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken", Own(alone::keeps_its_node)),
     ("on_kind::a_stuck_worker_is_found", Own(alone::finds_a_stuck_worker)),
+    ("on_kind::an_application_that_was_built_here_runs", Own(alone::runs_a_built_application)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),
     ("on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for", Common(existing::is_used)),
     ("on_kind::an_existing_namespace_is_left_as_it_was", Common(existing::is_lent_a_namespace)),

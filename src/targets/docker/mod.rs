@@ -5,7 +5,7 @@ mod error;
 mod files;
 mod sweep;
 
-use crate::targets::image::NODE_IMAGE;
+use crate::targets::image::{INSIDE, NODE_IMAGE};
 use container::Container;
 pub use error::DockerError;
 use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
@@ -18,8 +18,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The label of our containers.
 const LABEL: &str = "redis-conformance.io/node";
-/// Set for the command in the container, to the id of that.
-const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
 /// A command for the container, with the files that it needs and makes. Each lies there under the path that it has here.
 #[derive(Debug, Default)]

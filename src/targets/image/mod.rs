@@ -136,7 +136,9 @@ impl Programs {
     /// # Errors
     /// When the cache cannot be made.
     pub fn with_registries(mut self, cache: &Path, registries: Registries, limit: u64, listener: Listener) -> io::Result<Self> {
-        self.source = Some(Arc::new(Source::open(cache, registries, limit, which::which("docker").ok().map(Docker::by), listener)?));
+        // The container of `--target docker` has no daemon. Docker's images were loaded into its cache.
+        let docker = which::which("docker").ok().filter(|_| std::env::var_os(INSIDE).is_none()).map(Docker::by);
+        self.source = Some(Arc::new(Source::open(cache, registries, limit, docker, listener)?));
         Ok(self)
     }
 
@@ -250,7 +252,9 @@ impl Programs {
         match self.source.as_ref().and_then(|source| source.found(image)) {
             None => self.stand_in(image),
             Some(Ok(pulled)) => Ok(pulled),
-            Some(Err(missing)) if !missing.unasked && !Self::may_be_own_server(image) => Err(lacking(image, missing.reason)),
+            Some(Err(missing)) if missing.is_docker_error || !(missing.unasked || Self::may_be_own_server(image)) => {
+                Err(lacking(image, missing.reason))
+            }
             Some(Err(missing)) => self.stand_in(image).map_err(|none| lacking(image, format!("{}; {}", missing.reason, none.reason))),
         }
     }
@@ -369,6 +373,9 @@ fn of_valkey(mut image: Image) -> Image {
     image.files.insert(entrypoint::OF_VALKEY.into(), (Vec::new(), 0o644, 0, 0));
     image
 }
+
+/// Set for the command in the container of `--target docker`, to the id of that.
+pub(in crate::targets) const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
 /// If set, no image comes from a registry or its cache: programs of this machine run in their place.
 pub(crate) const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";

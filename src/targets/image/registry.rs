@@ -2,7 +2,7 @@
 
 use super::Image;
 use crate::{
-    image::{self, Account, AccountError, Config, Docker, ImageError, Progress, Pull, Registries, Store, account},
+    image::{self, Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Store, account},
     manifest::ImageRef,
 };
 use std::{
@@ -26,6 +26,8 @@ pub(super) struct Missing {
     pub(super) reason: String,
     /// Whether the registry could not be asked, so that nothing is known of the image.
     pub(super) unasked: bool,
+    /// Whether Docker failed. It may have the image, so no other runs in its place.
+    pub(super) is_docker_error: bool,
 }
 
 type Found = Result<Image, Missing>;
@@ -39,8 +41,7 @@ pub(super) struct Source {
     registries: Registries,
     /// Bytes that the cache may have after a pull.
     limit: u64,
-    /// Docker on this machine, as long as it gives answers.
-    docker: Mutex<Option<Docker>>,
+    docker: Option<Docker>,
     listener: Listener,
     found: Mutex<BTreeMap<String, Arc<OnceCell<Found>>>>,
     /// Registry → why it gives no answer, if so. It is held while an image comes, so that each is waited for once.
@@ -55,7 +56,7 @@ impl fmt::Debug for Source {
 
 impl Source {
     pub(super) fn open(cache: &Path, registries: Registries, limit: u64, docker: Option<Docker>, listener: Listener) -> io::Result<Self> {
-        let (store, docker) = (Store::open(cache)?, Mutex::new(docker));
+        let store = Store::open(cache)?;
         Ok(Self { store, registries, limit, docker, listener, found: Mutex::default(), silent: Mutex::default() })
     }
 
@@ -66,23 +67,40 @@ impl Source {
             let (source, image) = (Arc::clone(self), image.to_owned());
             tokio::task::spawn_blocking(move || source.pull(&image, policy))
                 .await
-                .unwrap_or_else(|error| Err(Missing { reason: format!("pulling it failed: {error}"), unasked: false }))
+                .unwrap_or_else(|error| Err(missing(anyhow::anyhow!("pulling it failed: {error}"))))
         };
         cell.get_or_init(pull).await;
     }
 
     fn pull(&self, image: &str, policy: Pull) -> Found {
-        // What is in the cache waits for nothing else that comes; only what Docker has may have been built again.
+        let newest = match (policy == Pull::Always).then(|| self.of_registry(image, policy)) {
+            Some(Ok(pulled)) if !pulled.is_saved => return begun(pulled, String::new()),
+            other => other,
+        };
+        let lookup = self.docker.as_ref().map_or(Ok(Lookup::Absent), |docker| self.store.look_up(docker, image));
+        let note = match lookup.map_err(|error| Missing { is_docker_error: true, ..missing(error) })? {
+            Lookup::Taken => {
+                // An image that is in use is not removed.
+                let taken = self.cached(image).map_err(missing)?;
+                self.make_room();
+                return begun(taken, String::new());
+            }
+            Lookup::Absent => String::new(),
+            Lookup::Foreign(reason) | Lookup::Unreachable(reason) => format!("; Docker was skipped: {reason}"),
+        };
+        match newest.unwrap_or_else(|| self.of_registry(image, policy)) {
+            Ok(pulled) => begun(pulled, note),
+            Err(missing) => Err(Missing { reason: missing.reason + &note, ..missing }),
+        }
+    }
+
+    /// The image from the cache or from its registry.
+    fn of_registry(&self, image: &str, policy: Pull) -> Result<image::Image, Missing> {
+        // A cached image does not wait for other pulls.
         if policy == Pull::IfNotPresent
             && let Ok(cached) = self.cached(image)
-            && !cached.is_saved
         {
-            return begun(cached);
-        }
-        if policy != Pull::Always
-            && let Some(found) = self.of_docker(image)?
-        {
-            return Ok(found);
+            return Ok(cached);
         }
         let registry = ImageRef::parse(image).registry;
         let silent = Arc::clone(self.silent.lock().unwrap_or_else(PoisonError::into_inner).entry(registry).or_default());
@@ -103,14 +121,7 @@ impl Source {
                 if !registries.offline {
                     silent.clone_from(&pulled.unchecked);
                 }
-                // No registry gave it, so Docker may have a newer build.
-                if policy == Pull::Always
-                    && pulled.is_saved
-                    && let Some(found) = self.of_docker(image)?
-                {
-                    return Ok(found);
-                }
-                return begun(pulled);
+                return Ok(pulled);
             }
             Err(error) => error,
         };
@@ -121,12 +132,7 @@ impl Source {
         } else if let Some(earlier) = silent.as_ref().filter(|_| uncached && policy != Pull::Never) {
             reason.clone_from(earlier);
         }
-        if policy == Pull::Always
-            && let Some(found) = self.of_docker(image)?
-        {
-            return Ok(found);
-        }
-        Err(Missing { reason, unasked: outage || uncached })
+        Err(Missing { reason, unasked: outage || uncached, is_docker_error: false })
     }
 
     fn make_room(&self) {
@@ -140,23 +146,6 @@ impl Source {
         self.store.image(image, Pull::Never, &self.registries, &|_| ())
     }
 
-    /// The image as Docker on this machine has it, if it does.
-    fn of_docker(&self, image: &str) -> Result<Option<Image>, Missing> {
-        let asked = self.docker.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some(docker) = asked else { return Ok(None) };
-        match self.store.take_from(&docker, image).map_err(missing)? {
-            Some(true) => {
-                self.make_room();
-                self.cached(image).map_err(missing).and_then(begun).map(Some)
-            }
-            Some(false) => Ok(None),
-            None => {
-                *self.docker.lock().unwrap_or_else(PoisonError::into_inner) = None;
-                Ok(None)
-            }
-        }
-    }
-
     /// What came of the image; `None` where nobody asked for it yet.
     pub(super) fn found(&self, image: &str) -> Option<Found> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).get(image)?.get().cloned()
@@ -165,11 +154,15 @@ impl Source {
 
 /// An unpacked image, which is the same one where its digest is.
 #[derive(Clone, Debug)]
-pub struct Unpacked(Arc<image::Image>);
+pub struct Unpacked {
+    image: Arc<image::Image>,
+    /// Why Docker was skipped, as the end of a sentence; usually empty.
+    note: String,
+}
 
 impl PartialEq for Unpacked {
     fn eq(&self, other: &Self) -> bool {
-        self.0.digest == other.0.digest
+        self.image.digest == other.image.digest
     }
 }
 
@@ -179,13 +172,13 @@ impl Unpacked {
     /// Its files.
     #[must_use]
     pub fn tree(&self) -> &Path {
-        &self.0.tree
+        &self.image.tree
     }
 
     /// How its maker configured it.
     #[must_use]
     pub fn config(&self) -> &Config {
-        &self.0.config
+        &self.image.config
     }
 
     /// The numbers of one of its users.
@@ -193,24 +186,24 @@ impl Unpacked {
     /// # Errors
     /// When it does not know them.
     pub fn account(&self, user: &str) -> Result<Account, AccountError> {
-        account(&self.0.tree, user)
+        account(&self.image.tree, user)
     }
 
     /// What it is, to the byte, and whether its registry was asked for a newer one in vain.
     #[must_use]
     pub fn origin(&self) -> String {
-        let unchecked = self.0.unchecked.as_ref().map(|reason| format!(", from the cache: {reason}")).unwrap_or_default();
-        let saved = if self.0.is_saved { ", from Docker" } else { "" };
-        format!("{}@{}{saved}{unchecked}", self.0.reference, self.0.digest)
+        let unchecked = self.image.unchecked.as_ref().map(|reason| format!(", from the cache: {reason}")).unwrap_or_default();
+        let saved = if self.image.is_saved { ", from Docker" } else { "" };
+        format!("{}@{}{saved}{unchecked}{}", self.image.reference, self.image.digest, self.note)
     }
 }
 
 fn missing(error: impl Into<anyhow::Error>) -> Missing {
-    Missing { reason: format!("{:#}", error.into()), unasked: false }
+    Missing { reason: format!("{:#}", error.into()), unasked: false, is_docker_error: false }
 }
 
 /// What a container of the image begins with.
-fn begun(pulled: image::Image) -> Found {
+fn begun(pulled: image::Image, note: String) -> Found {
     let Config { entrypoint, command, environment, directory, user, .. } = pulled.config.clone();
     let account = account(&pulled.tree, &user).map_err(missing)?;
     let path = (!environment.iter().any(|(name, _)| name == "PATH")).then(|| ("PATH".to_owned(), PATH.to_owned()));
@@ -220,7 +213,7 @@ fn begun(pulled: image::Image) -> Found {
         environment: path.into_iter().chain(environment).collect(),
         directory,
         user: (account.uid, account.gid),
-        unpacked: Some(Unpacked(Arc::new(pulled))),
+        unpacked: Some(Unpacked { image: Arc::new(pulled), note }),
         ..Image::default()
     })
 }

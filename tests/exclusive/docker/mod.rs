@@ -2,7 +2,10 @@
 //!
 //! Needs Docker and a static busybox. The image is made from the program under test and the programs of this machine.
 
+#[path = "../../support/built.rs"]
+mod built;
 mod compose;
+mod images;
 #[path = "../../support/mcp.rs"]
 mod mcp;
 #[path = "../../support/workers.rs"]
@@ -164,36 +167,6 @@ fn in_docker_manifests_come_by_standard_input() {
     let output = run.arg(folder.path()).stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
     assert_eq!(output.status.code(), Some(0), "{}", told(&output));
     assert!(told(&output).contains("container killed"), "{}", told(&output));
-}
-
-#[test]
-#[ignore = "slow: runs in Docker"]
-fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
-    // No registry answers at this address.
-    let (base, built) = ("redis:7-conformance-test", "127.0.0.1:1/shop/redis:dev");
-    let _alone = ready();
-    let folder = tempfile::tempdir().expect("a folder");
-    let (file, recipe) = (folder.path().join("pod.yaml"), folder.path().join("Dockerfile"));
-    let pod = serde_json::json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "redis" }, "spec": {
-        "containers": [{ "name": "redis", "image": built, "volumeMounts": [{ "name": "data", "mountPath": "/data" }] }],
-        "volumes": [{ "name": "data", "emptyDir": {} }],
-    }});
-    fs::write(&file, pod.to_string()).expect("written");
-    load(base);
-    let runs = [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")].map(|(appendonly, manifests, expected)| {
-        let command = ["redis-server", "--protected-mode", "no", "--appendonly", appendonly, "--appendfsync", "always"];
-        fs::write(&recipe, format!("FROM {base}\nLABEL redis-conformance.io/stands-for=\"\"\nCMD {command:?}\n")).expect("written");
-        succeeds(Command::new("docker").args(["build", "--tag", built, "-"]).stdin(fs::File::open(&recipe).expect("a file")));
-        let mut run = program(&["verify", manifests, "--event", "container-killed", "--target", "docker"]);
-        run.current_dir(folder.path()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
-        let output = run.stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
-        docker(&["image", "rm", built]);
-        (output, expected)
-    });
-    docker(&["image", "rm", base]);
-    for (output, expected) in runs {
-        assert!(output.status.success() && told(&output).contains(expected), "not {expected}: {}", told(&output));
-    }
 }
 
 #[test]

@@ -1,0 +1,150 @@
+//! Images that are taken from Docker, through its real client. Only a daemon that fails is a mock.
+
+use super::{built::Built, docker, load, program, ready, told, workers};
+use crate::{alone, official, registry::Registry};
+use rstest::rstest;
+use serde_json::json;
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Write as _},
+    os::unix::net::UnixListener,
+    path::Path,
+    process::Command,
+    thread,
+};
+
+/// The program in `folder`, with its cache there.
+fn within(folder: &Path, arguments: &[&str]) -> Command {
+    let mut command = program(arguments);
+    command.current_dir(folder).env("XDG_CACHE_HOME", folder).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
+    command
+}
+
+/// The exit code and the output, in one line.
+fn run(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().expect("the program starts");
+    (output.status.code(), told(&output).split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+fn write_pod(folder: &Path, image: &str) {
+    let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "redis" }, "spec": {
+        "containers": [{ "name": "redis", "image": image, "volumeMounts": [{ "name": "data", "mountPath": "/data" }] }],
+        "volumes": [{ "name": "data", "emptyDir": {} }],
+    }});
+    fs::write(folder.join("pod.yaml"), pod.to_string()).expect("written");
+}
+
+/// A registry that has `redis:7-of-the-registry`, as the mirror of a folder with a pod of that image.
+fn mirror(folder: &Path) -> Registry {
+    let (registry, (config, layer)) = (Registry::start(false), official::redis());
+    registry.push("library/redis", "7-of-the-registry", &config, &[layer]);
+    let config = json!({ "registries": { "mirrors": { "docker.io": format!("http://{}", registry.host) } } });
+    fs::write(folder.join("redis-conformance.yaml"), config.to_string()).expect("written");
+    write_pod(folder, "redis:7-of-the-registry");
+    registry
+}
+
+const VERIFY: [&str; 4] = ["verify", "pod.yaml", "--event", "container-killed"];
+
+#[rstest]
+#[case::no_label("", true)]
+#[case::own_label("LABEL team=shop", true)]
+#[case::built_from_a_stand_in("LABEL redis-conformance.io/stands-for=redis:7", true)]
+#[case::a_stand_in("LABEL redis-conformance.io/stands-for=127.0.0.1:1/shop/small:dev", false)]
+fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] is_taken: bool) {
+    let (_alone, cache, source) = (alone(), tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let images = cache.path().join("redis-conformance/images");
+    for text in ["one", "two"] {
+        fs::write(source.path().join("file"), text).expect("written");
+        let image = Built::new("small", &format!("FROM scratch\nCOPY file /\n{label}\n"), source.path());
+        let id = docker(&["image", "inspect", "--format", "{{.ID}}", &image.0]);
+        let pull = || run(&mut within(cache.path(), &["images", "pull", &image.0]));
+        let (code, output) = pull();
+        assert_eq!(
+            (code == Some(0), output.contains(&format!("{}@{}, from Docker", image.0, id.trim()))),
+            (is_taken, is_taken),
+            "{output}"
+        );
+        let trees = fs::read_dir(images.join("trees")).expect("the cache").map(|tree| tree.expect("a tree").path().join("root/file"));
+        assert_eq!(trees.filter(|file| fs::read(file).is_ok_and(|content| content == text.as_bytes())).count(), usize::from(is_taken));
+        // A second `docker save` would write to this folder.
+        let changed = || fs::metadata(images.join("blobs")).and_then(|blobs| blobs.modified()).expect("a time");
+        let before = changed();
+        assert_eq!((pull(), changed()), ((code, output), before));
+    }
+}
+
+#[test]
+fn in_docker_a_build_goes_before_the_cached_image_of_the_registry() {
+    let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
+    let _registry = mirror(folder.path());
+    assert_eq!(run(&mut within(folder.path(), &["images", "pull", "pod.yaml"])).0, Some(0));
+    let built = Built::redis("redis", r#"CMD ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]"#);
+    let tagged = Built("redis:7-of-the-registry".to_owned());
+    docker(&["tag", &built.0, &tagged.0]);
+    let (code, output) = run(within(folder.path(), &VERIFY).arg("-v"));
+    assert!(code == Some(0) && output.contains("keeps all 300") && output.contains(", from Docker"), "{output}");
+}
+
+#[rstest]
+#[case::with_a_message("500 Internal Server Error", r#"{"message":"the layer store is broken"}"#, "the layer store is broken")]
+#[case::without_one("500 Internal Server Error", "", "Internal Server Error")]
+#[case::nonsense("200 OK", "{}", "its description has no id")]
+fn in_docker_an_error_of_the_daemon_is_reported_and_no_other_image_runs(
+    #[case] status: &'static str,
+    #[case] body: &'static str,
+    #[case] expected: &str,
+) {
+    let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
+    let (registry, socket) = (mirror(folder.path()), folder.path().join("socket"));
+    let listener = UnixListener::bind(&socket).expect("a socket");
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let request: String = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let (status, body) = if request.contains("/_ping") { ("200 OK", "") } else { (status, body) };
+            let headers = "Api-Version: 1.44\r\nContent-Type: application/json\r\nConnection: close";
+            write!(stream, "HTTP/1.1 {status}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("the client listens");
+        }
+    });
+    let (code, output) = run(within(folder.path(), &VERIFY).env("DOCKER_HOST", format!("unix://{}", socket.display())));
+    assert!(code == Some(4) && output.contains("Docker fails to give docker.io/library/redis:") && output.contains(expected), "{output}");
+    assert_eq!(registry.requests(), Vec::<String>::new());
+}
+
+#[test]
+fn in_docker_a_daemon_that_cannot_be_reached_is_named_beside_the_image_that_ran() {
+    let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
+    let (_registry, host) = (mirror(folder.path()), format!("unix://{}/socket", folder.path().display()));
+    let (code, output) = run(within(folder.path(), &VERIFY).env("DOCKER_HOST", &host));
+    assert!(code == Some(0) && output.contains("; Docker was skipped: ") && output.contains(&host), "{output}");
+}
+
+#[test]
+#[ignore = "slow: runs in Docker"]
+fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
+    let (_alone, folder) = (ready(), tempfile::tempdir().expect("a folder"));
+    let base = Built("redis:7-conformance-test".to_owned());
+    load(&base.0);
+    for (appendonly, manifests, expected) in [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")] {
+        let command = format!("CMD {:?}", ["redis-server", "--appendonly", appendonly, "--appendfsync", "always"]);
+        let image = match manifests {
+            "-" => Built::new("redis", &format!("FROM {}\n{command}\n", base.0), tempfile::tempdir().expect("a folder").path()),
+            _ => Built::redis("redis", &command),
+        };
+        write_pod(folder.path(), &image.0);
+        let mut verify = within(folder.path(), &["verify", manifests, "--event", "container-killed", "--target", "docker"]);
+        let (code, output) = run(verify.stdin(fs::File::open(folder.path().join("pod.yaml")).expect("a file")));
+        assert!(code == Some(0) && output.contains(expected), "not {expected}: {output}");
+    }
+}
+
+#[rstest]
+#[case::local(alone, "--target=local")]
+#[case::container(ready, "--target=docker")]
+#[ignore = "slow: waits for a worker that is stuck"]
+fn in_docker_an_application_that_was_built_here_runs(#[case] prepare: fn() -> std::sync::MutexGuard<'static, ()>, #[case] target: &str) {
+    let (_alone, folder) = (prepare(), tempfile::tempdir().expect("a folder"));
+    let _images = Built::workers(&folder.path().join("shop.yaml"));
+    let output = within(folder.path(), &["verify", "shop.yaml", "-v", target]).args(&workers::ARGUMENTS[1..]).output();
+    workers::are_told_apart(&output.expect("the program starts"));
+}
