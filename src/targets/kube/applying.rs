@@ -217,9 +217,9 @@ impl Scenario {
                 Err(reason) if Programs::is_redis(image) => {
                     return Err(Unsupported { capability: Capability::Program(image.into()), reason }.into());
                 }
-                Err(_) => {
+                Err(reason) => {
                     let (container, image) = (container.name().to_owned(), image.to_owned());
-                    applied.without_program.push(WithoutProgram { owner, container, image, reason: None });
+                    applied.without_program.push(WithoutProgram { owner, container, image, reason: Some(reason) });
                 }
             }
         }

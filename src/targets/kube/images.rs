@@ -48,6 +48,11 @@ impl Cluster {
         if fixture.is_some() && Programs::may_be_own_server(image) && self.source.bring(image, None).await.map_err(failed)?.is_ok() {
             return Ok(Ok(None));
         }
+        if let Some(server) = fixture.filter(|_| !cfg!(target_os = "linux")) {
+            return Ok(Err(format!(
+                "the example server {server} runs on a cluster only if this machine runs Linux; use `--target docker`"
+            )));
+        }
         let brought = self.source.bring(image, stand_in).await.map_err(failed)?;
         // On a cluster, no other version of Redis stands in.
         if brought.is_err()
