@@ -4,6 +4,8 @@ apiVersion: k3d.io/v1alpha5
 kind: Simple
 metadata:
   name: redis-conformance
+# From 1.35 on, the kubelet does not start with cgroup v1.
+image: rancher/k3s:v1.34.4-k3s1
 kubeAPI:
   hostIP: 127.0.0.1
 servers: 1

@@ -31,6 +31,8 @@ mod example_server;
 pub mod fault;
 mod fix;
 mod gate;
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
+mod host;
 #[doc(hidden)]
 pub mod image;
 pub mod manifest;

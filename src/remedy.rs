@@ -4,10 +4,36 @@ pub(crate) const KUBECTL: &str = "`ci/bootstrap` in a checkout of redis-conforma
 pub(crate) const HELM: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go install helm.sh/helm/v4/cmd/helm@latest`";
 pub(crate) const KIND: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go install sigs.k8s.io/kind@latest`";
 pub(crate) const K3D: &str = "`go install github.com/k3d-io/k3d/v5@latest`";
-pub(crate) const DOCKER: &str =
-    if cfg!(target_os = "macos") { "`brew install --cask docker-desktop`" } else { "`sudo apt-get install docker.io`" };
-pub(crate) const START_DOCKER: &str = if cfg!(target_os = "macos") {
-    "`open -a Docker`"
-} else {
-    "`sudo systemctl start docker`; if permission is denied, run `sudo usermod -aG docker $USER` and log in again"
-};
+
+/// The operating system, where it changes a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Os {
+    Linux,
+    MacOs,
+}
+
+impl Os {
+    pub(crate) const THIS: Self = if cfg!(target_os = "linux") { Self::Linux } else { Self::MacOs };
+
+    pub(crate) const fn install_docker(self) -> &'static str {
+        match self {
+            Self::Linux => "`sudo apt-get install docker.io`",
+            Self::MacOs => "`brew install --cask docker-desktop`",
+        }
+    }
+
+    pub(crate) const fn start_docker(self) -> &'static str {
+        match self {
+            Self::Linux => "`sudo systemctl start docker`; if permission is denied, run `sudo usermod -aG docker $USER` and log in again",
+            Self::MacOs => "`open -a Docker`",
+        }
+    }
+
+    pub(crate) const fn install_git(self) -> &'static str {
+        match self {
+            Self::Linux => "`sudo apt-get install git`",
+            Self::MacOs => "`xcode-select --install`",
+        }
+    }
+}

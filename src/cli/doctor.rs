@@ -1,104 +1,124 @@
 //! What works on this machine, what each thing is for, and how to get the rest.
 
-mod checks;
 mod commands;
+mod resources;
 
-use super::{Arguments, Problem, output::print};
+use super::{Arguments, Problem, output::print, target::has_feature};
 use crate::{
+    host::{Check, Host, Status, ThisHost, docker, pods, programs},
+    remedy::Os,
     report::{Paint, Style},
-    targets::image::is_without_registries,
+    targets::local::node,
     verdict::Exit,
 };
-pub(super) use checks::Found;
 use std::fmt::Write as _;
 
-/// Something that this machine has or lacks.
-pub(super) struct Need {
-    pub(super) name: &'static str,
-    /// What it is for.
-    pub(super) purpose: &'static str,
-    pub(super) required: Required,
-    /// The command that gets it.
-    pub(super) remedy: &'static str,
-    pub(super) detect: fn(&Arguments) -> Found,
+/// Checks for any system.
+const EVERYWHERE: &[&Check] = &[
+    &programs::KUSTOMIZE,
+    &programs::HELM,
+    &programs::GIT,
+    &docker::CLIENT,
+    &docker::DAEMON,
+    &docker::KIND,
+    &docker::K3D,
+    &docker::CGROUP_V2,
+];
+
+/// Checks of the Linux kernel.
+const ON_LINUX: &[&Check] = &[
+    &docker::INOTIFY_LIMITS,
+    &docker::BR_NETFILTER,
+    &docker::USER_NAMESPACES,
+    &pods::NFT,
+    &pods::NAMESPACES,
+    &pods::UID_RANGE,
+    &pods::MEMORY_LIMITS,
+];
+
+/// The result of one check.
+struct Row {
+    name: &'static str,
+    purpose: &'static str,
+    /// Whether `verify` cannot run on its default target without it.
+    is_required: bool,
+    status: Status,
 }
 
-/// Whether `verify` cannot run at all without something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Required {
-    Yes,
-    /// Images from registries bring it along.
-    WithoutRegistries,
-    No,
-}
-
-impl Need {
-    fn is_required(&self) -> bool {
-        self.required == Required::Yes || (self.required == Required::WithoutRegistries && is_without_registries())
+impl Row {
+    fn fails(&self) -> bool {
+        matches!(self.status, Status::Fails(_))
     }
 }
 
 /// Prints the result of each check. The exit code says whether `verify` can run.
 pub(super) fn run(arguments: &Arguments, style: &Style) -> Result<Exit, Problem> {
-    let found: Vec<(&Need, Found)> = checks::NEEDS.iter().map(|need| (need, (need.detect)(arguments))).collect();
-    print(&render(&found, style))?;
-    let usable = found.iter().all(|(need, found)| !need.is_required() || matches!(found, Found::Yes(_)));
-    Ok(if usable { Exit::Conformant } else { Exit::Unusable })
+    let host = ThisHost { trial: node::trial() };
+    let mut rows = check(&host);
+    rows.extend(resources::rows(&host, arguments));
+    let commands = commands::Commands { rows: &rows, os: host.os(), has_feature };
+    print(&render(&commands, style))?;
+    Ok(if commands.verify_lacks().is_empty() { Exit::Conformant } else { Exit::Unusable })
 }
 
-fn render(found: &[(&Need, Found)], style: &Style) -> String {
+fn check(host: &dyn Host) -> Vec<Row> {
+    let (of_the_kernel, required) = match host.os() {
+        Os::Linux => (ON_LINUX, [pods::NFT.name, pods::NAMESPACES.name]),
+        Os::MacOs => (&[][..], [docker::CLIENT.name, docker::DAEMON.name]),
+    };
+    let row = |check: &&Check| {
+        let (name, purpose) = (check.name, check.purpose);
+        Row { name, purpose, is_required: required.contains(&name), status: (check.run)(host) }
+    };
+    EVERYWHERE.iter().chain(of_the_kernel).map(row).collect()
+}
+
+fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
     let mut out = String::new();
-    let width = found.iter().map(|(need, _)| need.name.len()).max().unwrap_or(0);
-    let mut missing = 0;
-    for (need, found) in found {
-        let (sign, detail) = match found {
-            Found::Yes(detail) => (style.paint(Paint::Good, "✓"), detail.clone()),
-            Found::No(detail) if need.is_required() => (style.paint(Paint::Bad, "✗"), detail.clone()),
-            Found::No(detail) => (style.paint(Paint::Odd, "–"), detail.clone()),
+    let width = commands.rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
+    for row in commands.rows {
+        let (sign, detail) = match &row.status {
+            Status::Works(detail) => (style.paint(Paint::Good, "✓"), detail),
+            Status::Unknown(reason) => (style.paint(Paint::Quiet, "?"), reason),
+            Status::Fails(failure) if row.is_required => (style.paint(Paint::Bad, "✗"), &failure.reason),
+            Status::Fails(failure) => (style.paint(Paint::Odd, "–"), &failure.reason),
         };
-        let _ = writeln!(out, "{sign} {:width$}  {detail}", need.name);
-        if let Found::No(_) = found {
-            missing += usize::from(need.is_required());
-            let _ = writeln!(out, "  {:width$}  {}", "", style.paint(Paint::Quiet, format!("for: {}", need.purpose)));
-            let _ = writeln!(out, "  {:width$}  {}", "", style.paint(Paint::Quiet, format!("get it: {}", need.remedy)));
+        let _ = writeln!(out, "{sign} {:width$}  {detail}", row.name);
+        if let Status::Fails(failure) = &row.status {
+            for line in format!("for: {}\nfix: {}", row.purpose, failure.remedy).lines() {
+                let _ = writeln!(out, "  {:width$}  {}", "", style.paint(Paint::Quiet, line));
+            }
         }
     }
-    let _ = write!(out, "\n{}", commands::render(found, style));
-    let _ = match missing {
-        0 => writeln!(out, "\n{}", style.paint(Paint::Good, "verify can run here")),
-        1 => writeln!(out, "\n{}", style.paint(Paint::Bad, "verify cannot run here: 1 requirement is missing")),
-        more => writeln!(out, "\n{}", style.paint(Paint::Bad, format!("verify cannot run here: {more} requirements are missing"))),
+    let verdict = match commands.verify_lacks().len() {
+        0 => style.paint(Paint::Good, "verify can run here"),
+        1 => style.paint(Paint::Bad, "verify cannot run here: 1 requirement is missing"),
+        more => style.paint(Paint::Bad, format!("verify cannot run here: {more} requirements are missing")),
     };
-    out
+    format!("{out}\n{}\n{verdict}\n", commands.render(style))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::recorded::Recorded;
+    use std::{env, fs, path::Path};
 
-    fn need(name: &'static str, required: Required) -> Need {
-        Need { name, purpose: "standing in for Redis", required, remedy: "apt-get install it", detect: |_| Found::No(String::new()) }
-    }
-
-    #[test]
-    fn a_missing_thing_is_shown_with_its_purpose_and_its_remedy() {
-        let (has, lacks, could) = (need("kubectl", Required::Yes), need("redis-server", Required::Yes), need("newuidmap", Required::No));
-        let found = [
-            (&has, Found::Yes("1.34".into())),
-            (&lacks, Found::No("not found in PATH".into())),
-            (&could, Found::No("not found in PATH".into())),
-        ];
-        let text = render(&found, &Style::PLAIN);
-        let expected = "\
-✓ kubectl       1.34
-✗ redis-server  not found in PATH
-                for: standing in for Redis
-                get it: apt-get install it
-– newuidmap     not found in PATH
-                for: standing in for Redis
-                get it: apt-get install it
-";
-        let commands = commands::render(&found, &Style::PLAIN);
-        assert_eq!(text, format!("{expected}\n{commands}\nverify cannot run here: 1 requirement is missing\n"));
+    #[rstest::rstest]
+    #[case("debian-12", true)]
+    #[case("ubuntu-24.04", false)]
+    #[case("hosted-runner", false)]
+    #[case("macos", true)]
+    fn a_recorded_host_gets_its_report(#[case] name: &str, #[case] can_verify: bool) {
+        let host = Recorded::load(name);
+        let rows = check(&host);
+        let commands = commands::Commands { rows: &rows, os: host.os(), has_feature: |_| true };
+        assert_eq!(commands.verify_lacks().is_empty(), can_verify);
+        let (report, file) =
+            (render(&commands, &Style::PLAIN), Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.txt")));
+        if env::var_os("UPDATE").is_some_and(|value| value == "1") {
+            fs::write(&file, &report).expect("written");
+        }
+        assert_eq!(report, fs::read_to_string(file).expect("a report"), "run UPDATE=1 cargo test --lib doctor");
     }
 }

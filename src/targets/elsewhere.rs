@@ -66,6 +66,11 @@ pub mod node {
         Err(EnterError)
     }
 
+    /// There is nothing to try.
+    pub(crate) fn trial() -> Option<crate::host::pods::Trial> {
+        None
+    }
+
     /// A folder for files of this process.
     pub struct Scratch(TempDir);
 

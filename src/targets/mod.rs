@@ -9,7 +9,6 @@ pub mod docker;
 mod exporters;
 #[cfg(test)]
 pub(crate) mod fake;
-pub(crate) mod id_ranges;
 pub mod image;
 #[cfg(feature = "kube")]
 pub mod kube;

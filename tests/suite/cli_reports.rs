@@ -162,7 +162,7 @@ fn a_browser_shows_every_page_whole_on_a_phone_and_on_a_wide_screen() {
         "--virtual-time-budget=10000",
         "--dump-dom",
     ];
-    let browser = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(|name| {
+    let browser = ["google-chrome", "chromium", "chromium-browser"].into_iter().find_map(|name| {
         let output = Command::new(name).args(arguments).arg(format!("--user-data-dir={}", folder.path().display())).arg(&file).output();
         if output.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) { None } else { Some(output.expect("it runs")) }
     });

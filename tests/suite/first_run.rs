@@ -86,3 +86,18 @@ fn a_missing_program_is_named_with_its_command(#[case] arguments: &str, #[case] 
     let text = machine.run(&format!(r#""$0" {arguments}"#), code);
     assert!(text.contains(expected), "{text}");
 }
+
+/// A user namespace has its own limit, so the kernel really refuses.
+#[rstest]
+#[case::doctor(r#""$0" doctor"#, 3)]
+#[case::verify(r#""$0" verify mcp"#, 3)]
+#[case::bootstrap(concat!('"', env!("CARGO_MANIFEST_DIR"), r#"/ci/bootstrap""#), 1)]
+fn a_kernel_without_user_namespaces_stops_each_entry_with_one_remedy(#[case] command: &str, #[case] code: i32) {
+    let (folder, line) = (tempfile::tempdir().unwrap(), format!("echo 0 >/proc/sys/user/max_user_namespaces && {command} 2>&1"));
+    let mut shell = Command::new("unshare");
+    shell.args(["--map-root-user", "sh", "-c", &line, env!("CARGO_BIN_EXE_redis-conformance")]);
+    let output = shell.current_dir(&folder).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    assert!(text.contains("sudo sysctl -w user.max_user_namespaces=15000"), "{text}");
+}

@@ -1,67 +1,103 @@
 //! Which commands work with what `doctor` found.
 
-use super::{Found, Need};
-use crate::report::{Paint, Style};
+use super::Row;
+use crate::{
+    host::{Check, docker, pods, programs},
+    remedy::Os,
+    report::{Paint, Style},
+};
 use std::fmt::Write as _;
 
-/// Stands for all that pods on this machine require.
-const PODS: &str = "pods";
+/// What a command needs of a target.
+enum Target {
+    None,
+    /// This machine on Linux, and Docker elsewhere.
+    Default,
+    /// The Cargo feature of another target.
+    Feature(&'static str),
+}
 
-/// A command or a kind of input, the names of its needs, and the Cargo feature that it needs.
-const COMMANDS: &[(&str, &[&str], Option<&str>)] = &[
-    ("check, list, init, explain, steps", &[], None),
-    ("verify, fix, demo, mutate, images", &[PODS], None),
-    ("gate", &[PODS, "git"], None),
-    ("  on a kustomization", &["kubectl"], None),
-    ("  on a Helm chart", &["helm"], None),
-    ("  with runAsUser, fsGroup or chown", &[PODS, "uid range"], None),
-    ("demo --tour", &[PODS, "uid range"], None),
-    ("--target docker", &["docker", "docker daemon"], Some("docker")),
-    ("--target kind", &["docker", "docker daemon", "kind"], Some("kind")),
-    ("--target k3d", &["docker", "docker daemon", "k3d"], Some("k3d")),
-    ("--target cluster", &[], Some("kind")),
+/// A command or a kind of input, its target, and what else it needs.
+const COMMANDS: &[(&str, Target, &[&Check])] = &[
+    ("check, list, init, explain, steps", Target::None, &[]),
+    ("verify, fix, demo, mutate, images", Target::Default, &[]),
+    ("gate", Target::Default, &[&programs::GIT]),
+    ("  on a kustomization", Target::None, &[&programs::KUSTOMIZE]),
+    ("  on a Helm chart", Target::None, &[&programs::HELM]),
+    ("  with runAsUser, fsGroup or chown", Target::Default, &[&pods::UID_RANGE]),
+    ("demo --tour", Target::Default, &[&pods::UID_RANGE]),
+    ("--target docker", Target::Feature("docker"), &[&docker::CLIENT, &docker::DAEMON, &docker::USER_NAMESPACES]),
+    (
+        "--target kind",
+        Target::Feature("kind"),
+        &[&docker::CLIENT, &docker::DAEMON, &docker::KIND, &docker::INOTIFY_LIMITS, &docker::CGROUP_V2],
+    ),
+    (
+        "--target k3d",
+        Target::Feature("k3d"),
+        &[&docker::CLIENT, &docker::DAEMON, &docker::K3D, &docker::INOTIFY_LIMITS, &docker::BR_NETFILTER],
+    ),
+    ("--target cluster", Target::Feature("kind"), &[]),
 ];
 
-/// One line for each command.
-pub(super) fn render(found: &[(&Need, Found)], style: &Style) -> String {
-    let width = COMMANDS.iter().map(|(command, ..)| command.len()).max().unwrap_or(0);
-    let mut out = String::new();
-    for (command, needs, feature) in COMMANDS {
-        let is_needed = |need: &Need| needs.contains(&need.name) || needs.contains(&PODS) && need.is_required();
-        let missing = found.iter().filter(|(need, found)| is_needed(need) && matches!(found, Found::No(_)));
-        let feature = feature.filter(|feature| !crate::cli::target::has_feature(feature));
-        let build = feature.map(|feature| format!("`cargo install --locked --path . --features {feature}`"));
-        let missing: Vec<&str> = missing.map(|(need, _)| need.name).chain(build.as_deref()).collect();
-        let _ = if missing.is_empty() {
-            writeln!(out, "{} {command:width$}  works", style.paint(Paint::Good, "✓"))
-        } else {
-            writeln!(out, "{} {command:width$}  needs {}", style.paint(Paint::Bad, "✗"), missing.join(", "))
-        };
+/// The results of the checks, and what else decides whether a command works.
+pub(super) struct Commands<'r> {
+    pub(super) rows: &'r [Row],
+    pub(super) os: Os,
+    pub(super) has_feature: fn(&str) -> bool,
+}
+
+impl Commands<'_> {
+    pub(super) fn verify_lacks(&self) -> Vec<String> {
+        self.lacks(&Target::Default, &[])
     }
-    out
+
+    fn lacks(&self, target: &Target, checks: &[&Check]) -> Vec<String> {
+        let is_needed =
+            |row: &Row| checks.iter().any(|check| check.name == row.name) || matches!(target, Target::Default) && row.is_required;
+        let feature = match target {
+            Target::Feature(feature) => Some(*feature),
+            Target::Default if self.os == Os::MacOs => Some("docker"),
+            Target::Default | Target::None => None,
+        };
+        let build = feature.filter(|feature| !(self.has_feature)(feature));
+        let build = build.map(|feature| format!("`cargo install --locked --path . --features {feature}`"));
+        self.rows.iter().filter(|row| row.fails() && is_needed(row)).map(|row| row.name.to_owned()).chain(build).collect()
+    }
+
+    /// One line for each command.
+    pub(super) fn render(&self, style: &Style) -> String {
+        let width = COMMANDS.iter().map(|(command, ..)| command.len()).max().unwrap_or(0);
+        let mut out = String::new();
+        for (command, target, checks) in COMMANDS {
+            let missing = self.lacks(target, checks);
+            let _ = if missing.is_empty() {
+                writeln!(out, "{} {command:width$}  works", style.paint(Paint::Good, "✓"))
+            } else {
+                writeln!(out, "{} {command:width$}  needs {}", style.paint(Paint::Bad, "✗"), missing.join(", "))
+            };
+        }
+        out
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::checks::NEEDS, *};
+    use super::{
+        super::{EVERYWHERE, ON_LINUX},
+        *,
+    };
 
     #[test]
     fn every_need_of_a_command_is_checked() {
-        for name in COMMANDS.iter().flat_map(|(_, needs, _)| *needs) {
-            assert!(*name == PODS || NEEDS.iter().any(|need| need.name == *name), "{name}");
+        for need in COMMANDS.iter().flat_map(|(.., checks)| *checks) {
+            assert!(EVERYWHERE.iter().chain(ON_LINUX).any(|check| check.name == need.name), "{}", need.name);
         }
     }
 
-    #[rstest::rstest]
-    #[case("kubectl", "on a kustomization", "verify")]
-    #[case("helm", "on a Helm chart", "demo --tour")]
-    #[case("uid range", "demo --tour", "verify")]
-    #[case("nft", "verify", "check")]
-    #[case("docker daemon", "--target kind", "gate")]
-    fn a_missing_thing_stops_only_the_commands_that_need_it(#[case] name: &str, #[case] stopped: &str, #[case] works: &str) {
-        let need = NEEDS.iter().find(|need| need.name == name).unwrap();
-        let text = render(&[(need, Found::No(String::new()))], &Style::PLAIN);
-        let line = |command: &str| text.lines().find(|line| line.contains(command)).unwrap();
-        assert!(line(stopped).contains(&format!("needs {name}")) && line(works).ends_with("works"), "{text}");
+    #[test]
+    fn on_macos_verify_needs_the_feature_docker() {
+        let lacks = Commands { rows: &[], os: Os::MacOs, has_feature: |_| false }.verify_lacks();
+        assert_eq!(lacks, ["`cargo install --locked --path . --features docker`"]);
     }
 }

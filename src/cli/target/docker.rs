@@ -3,6 +3,7 @@
 use super::super::{Arguments, Command, Problem, images::images as images_of, what::What};
 use crate::{
     config::{self, Config},
+    host::{self, ThisHost},
     manifest,
     report::{ColorWhen, Style},
     selection::{Selection, home},
@@ -21,8 +22,14 @@ use std::{
 };
 use tokio::runtime::Builder;
 
+/// Fails if Docker's kernel cannot run pods.
+pub(super) fn check_host() -> anyhow::Result<()> {
+    Ok(host::require(&ThisHost::default(), &[&host::docker::USER_NAMESPACES])?)
+}
+
 /// Runs the command of this process in Docker.
 pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
+    check_host()?;
     let (config, what) = (arguments.config()?, &what.selection());
     let mut container_command =
         ContainerCommand { reads: reads(&config, arguments.config.as_deref(), what), ..ContainerCommand::default() };

@@ -7,7 +7,13 @@ pub(super) mod docker;
 mod local;
 
 use super::Problem;
-use crate::{case::Provider, config::Config, report::Event};
+use crate::{
+    case::Provider,
+    config::Config,
+    host::{self, ThisHost, pods},
+    report::Event,
+    targets::local::node,
+};
 use clap::Args;
 pub(super) use local::with_registries;
 use std::{path::PathBuf, sync::Arc};
@@ -77,13 +83,19 @@ pub(super) fn of_cargo_test() -> Vec<&'static str> {
     TARGETS.iter().map(|(name, _)| *name).filter(has_tests).collect()
 }
 
-/// Fails within seconds if the target lacks a program or a running Docker.
+/// Fails within seconds if this machine cannot run the target. A run makes the same checks before it starts anything.
 pub(super) fn check(place: &Place) -> anyhow::Result<()> {
     match place.target.as_str() {
+        "local" => Ok(host::require(&ThisHost { trial: node::trial() }, &[&pods::NFT, &pods::NAMESPACES])?),
         #[cfg(feature = "docker")]
-        "docker" => Ok(crate::targets::docker::check()?),
+        "docker" => {
+            docker::check_host()?;
+            Ok(crate::targets::docker::check()?)
+        }
         #[cfg(feature = "kube")]
-        "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(cluster::maker(place).check()),
+        "kind" | "k3d" => {
+            tokio::runtime::Runtime::new()?.block_on(cluster::maker(place).check(place.cluster_name.as_deref().unwrap_or_default()))
+        }
         _ => Ok(()),
     }
 }

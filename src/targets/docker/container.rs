@@ -31,8 +31,11 @@ use tokio_util::io::ReaderStream;
 
 /// The first process reads from a pipe, and ends when nobody holds the other end any more. The first process to start makes the pipe.
 const FIRST: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
-/// Holds the other end until its input ends, which Docker closes when this process is gone, however it ended.
-const LEASH: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash";
+/// Holds the other end until its input ends, which Docker closes when this process is gone, however it ended. It first prints `yes` if
+/// Docker's kernel gives user namespaces only to processes with `CAP_SYS_ADMIN`, as Ubuntu's does.
+const LEASH: &str = r#"cd /proc/sys/kernel
+case $(cat apparmor_restrict_unprivileged_userns 2>/dev/null)/$(cat unprivileged_userns_clone 2>/dev/null) in 1/* | */0) echo yes ;; *) echo no ;; esac
+mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash"#;
 /// Says its number, by which signals reach the command. Images that came along are there for it first.
 const COMMAND: &str = r#"echo $$
 if [ -e /redis-conformance-images ]; then redis-conformance images load /redis-conformance-images >/dev/null; fi
@@ -59,6 +62,16 @@ impl Container {
             })?,
             Err(other) => return Err(DockerError::of("to look for the image", other)),
         }
+        let (container, needs_admin) = Self::create(docker.clone(), image, false).await?;
+        if !needs_admin {
+            return Ok(container);
+        }
+        container.remove().await?;
+        Ok(Self::create(docker, image, true).await?.0)
+    }
+
+    /// Also returns whether user namespaces need `CAP_SYS_ADMIN` there. Pods never get it: they run inside such a namespace.
+    async fn create(docker: Docker, image: &str, with_admin: bool) -> Result<(Self, bool), DockerError> {
         let (name, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
         let request = GenericImage::new(name, tag)
             .with_entrypoint("/bin/sh")
@@ -67,7 +80,8 @@ impl Container {
             .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
             .with_security_opt("seccomp=unconfined")
             .with_security_opt("apparmor=unconfined")
-            .with_host_config_modifier(|host| {
+            .with_host_config_modifier(move |host| {
+                host.cap_add = with_admin.then(|| vec!["SYS_ADMIN".into()]);
                 host.auto_remove = Some(true);
                 host.publish_all_ports = Some(false);
                 // What the command line calls systempaths=unconfined.
@@ -82,8 +96,11 @@ impl Container {
                 return Err(DockerError::not_started(&error));
             }
         };
-        let leash = attach(&docker, container.id(), ["/bin/sh", "-c", LEASH].map(String::from).to_vec(), Vec::new()).await?.1;
-        Ok(Self { docker, container, _leash: leash })
+        let mut leash = attach(&docker, container.id(), ["/bin/sh", "-c", LEASH].map(String::from).to_vec(), Vec::new()).await?.1;
+        let StartExecResults::Attached { output, .. } = &mut leash else { return Err(DockerError::Lost("it prints nothing".into())) };
+        let answer = output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))?;
+        let needs_admin = answer.is_some_and(|answer| answer.as_ref() == b"yes\n");
+        Ok((Self { docker, container, _leash: leash }, needs_admin))
     }
 
     /// Those of the images that Docker has, as one archive.
@@ -94,11 +111,9 @@ impl Container {
             match self.docker.inspect_image(name).await {
                 // What was made to stand for an image is not that image.
                 Ok(image)
-                    if image
-                        .config
-                        .as_ref()
-                        .and_then(|config| config.labels.as_ref())
-                        .is_some_and(|labels| labels.get(STANDS_FOR).is_some_and(|name| !name.is_empty())) => {}
+                    if image.config.as_ref().and_then(|config| config.labels.as_ref()).is_some_and(|labels| {
+                        labels.get(STANDS_FOR).is_some_and(|label| crate::image::Docker::is_stand_in(name, label))
+                    }) => {}
                 Ok(_) => there.push(name.as_str()),
                 // It comes from its registry.
                 Err(Refusal::DockerResponseServerError { status_code: 400..=404, .. }) => {}

@@ -1,7 +1,7 @@
 //! Why nothing ran in Docker, each with its remedy.
 
 use super::image;
-use crate::wait::TimedOut;
+use crate::{remedy::Os, wait::TimedOut};
 use std::{env, error::Error, io, path::PathBuf};
 use testcontainers::bollard::errors::Error as Refusal;
 
@@ -85,9 +85,9 @@ impl DockerError {
             "DOCKER_HOST names this address; correct it, or unset it to use Docker on this machine."
         } else {
             static START: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
-                use crate::remedy::{DOCKER, START_DOCKER};
+                let (start, install) = (Os::THIS.start_docker(), Os::THIS.install_docker());
                 format!(
-                    "Start Docker with {START_DOCKER}. To install it: {DOCKER}. If it listens elsewhere, name the address in DOCKER_HOST."
+                    "Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the address in DOCKER_HOST."
                 )
             });
             START.as_str()

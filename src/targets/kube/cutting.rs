@@ -17,7 +17,7 @@ impl Scenario {
         let all = self.list("Node", None).await?;
         // They are made of one image.
         let node = all.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();
-        let lack = "its nodes have no nft, as those of k3d and of older versions of kind";
+        let lack = "its nodes have no nft, as those of older versions of kind and k3s";
         Ok(if nodes.has_filters(node).await? { Ok(()) } else { Err(lack.into()) })
     }
 

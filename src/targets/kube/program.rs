@@ -1,6 +1,9 @@
 //! Programs of this machine that clusters need: Docker, kind, k3d.
 
-use crate::{remedy, wait::at_most};
+use crate::{
+    host::{self, ThisHost, docker, find_program},
+    wait::at_most,
+};
 use anyhow::{Context as _, bail};
 use std::{
     path::PathBuf,
@@ -26,14 +29,12 @@ impl Program {
     /// # Errors
     /// It is not installed; with the command that installs it.
     pub(super) fn find(name: &str) -> anyhow::Result<Self> {
-        let remedy = match name {
-            "docker" => remedy::DOCKER,
-            "kind" => remedy::KIND,
-            "k3d" => remedy::K3D,
-            _ => "your package manager",
-        };
-        let path = which::which(name).with_context(|| format!("{name} is not installed; install it with {remedy}"))?;
-        Ok(Self { path })
+        if let Some(path) = find_program(name) {
+            return Ok(Self { path });
+        }
+        let check = [&docker::CLIENT, &docker::KIND, &docker::K3D].into_iter().find(|check| check.name == name);
+        host::require(&ThisHost::default(), check.as_slice())?;
+        bail!("{name} is not installed; install it with your package manager")
     }
 
     /// Runs it to its end, and gives what it printed.

@@ -1,6 +1,6 @@
 //! Which users and groups exist in the keeper's user namespace; written by the outer process, from outside.
 
-use crate::targets::id_ranges;
+use crate::host::{ThisHost, id_ranges};
 use nix::unistd::{Gid, Pid, Uid};
 use std::{fmt::Write, fs, io, process::Command};
 
@@ -40,7 +40,8 @@ fn identity(here: &str) -> String {
 
 fn subordinate(pid: Pid) -> Result<(), String> {
     let own = [Uid::effective().as_raw(), Gid::effective().as_raw()];
-    for ((tool, own), (start, count)) in id_ranges::TOOLS.into_iter().zip(own).zip(id_ranges::find()?) {
+    let ranges = id_ranges::find(&ThisHost::default()).map_err(|failure| failure.to_string())?;
+    for ((tool, own), (start, count)) in id_ranges::TOOLS.into_iter().zip(own).zip(ranges) {
         let output = Command::new(tool)
             .args([pid.to_string(), "0".into(), own.to_string(), "1".into(), "1".into(), start.to_string(), count.to_string()])
             .output()

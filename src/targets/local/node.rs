@@ -4,6 +4,7 @@
 //! kernel ends everything that it started.
 
 mod error;
+mod trial;
 
 use super::{
     id_map,
@@ -33,6 +34,7 @@ use std::{
     process::{Child, Command, ExitCode, Stdio},
     sync::OnceLock,
 };
+pub(crate) use trial::trial;
 
 fn start(doing: impl Into<String>) -> impl FnOnce(io::Error) -> EnterError {
     let doing = doing.into();
@@ -79,6 +81,8 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     let rest: Vec<_> = arguments.collect();
     Some(match role.to_str()? {
         KEEPER => parsed(&orders, |orders| keeper::run(&orders, &rest)),
+        trial::ROLE => trial::enter(),
+        WITHIN if rest == [trial::ROLE] => parsed(&orders, |orders| be_node(orders, rest, |_| trial::report())),
         WITHIN => parsed(&orders, |orders| be_node(orders, rest, run)),
         container::INIT => container::init(&orders),
         container::EXEC => container::exec(&orders),

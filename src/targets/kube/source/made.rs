@@ -1,6 +1,10 @@
 //! Clusters that a tool makes for the run: their nodes are containers of this machine's Docker.
 
 use crate::{
+    host::{
+        self, Check, Host, ThisHost,
+        docker::{BR_NETFILTER, CGROUP_V2, DAEMON, INOTIFY_LIMITS, NODE_IMAGE},
+    },
     manifest::ImageRef,
     targets::{
         image::{
@@ -19,17 +23,16 @@ use crate::{
 };
 use anyhow::Context as _;
 use async_trait::async_trait;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use std::{
     env,
+    fs::File,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 use tokio::task::spawn_blocking;
 
-/// Names the image of kind's nodes where kind cannot pull its own.
-const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 /// A node image may have to be pulled.
 const CREATE: Duration = Duration::from_secs(600);
 /// A registry may be far away.
@@ -52,9 +55,9 @@ pub enum Maker {
 }
 
 impl Maker {
-    /// Fails if the tool or Docker is not installed, or Docker does not answer.
-    pub(crate) async fn check(self) -> anyhow::Result<()> {
-        Made::named(self, String::new(), false, PathBuf::new())?.check_docker().await
+    /// Fails if this machine can neither create such a cluster, nor has one with that name.
+    pub(crate) async fn check(self, name: &str) -> anyhow::Result<()> {
+        Made::named(self, name.into(), false, PathBuf::new())?.check().await.map(drop)
     }
 }
 
@@ -68,7 +71,11 @@ struct Tool {
     create: &'static str,
     list: &'static str,
     kubeconfig: &'static str,
-    load: &'static str,
+    /// What the host needs for any cluster of this tool, and for a new one.
+    needs: &'static [&'static Check],
+    needs_to_create: &'static [&'static Check],
+    /// Command lines of Docker that complete a new cluster.
+    set_up: &'static [&'static str],
     /// Whether an archive is known to load without a layer that the nodes have.
     takes_partial_archives: bool,
     delete: &'static str,
@@ -82,7 +89,9 @@ static KIND: Tool = Tool {
     create: "create cluster --name NAME --kubeconfig KUBECONFIG --config CONFIG --wait 180s",
     list: "get clusters",
     kubeconfig: "get kubeconfig --name NAME",
-    load: "load image-archive IMAGE --name NAME --nodes NODES",
+    needs: &[&DAEMON],
+    needs_to_create: &[&INOTIFY_LIMITS, &CGROUP_V2],
+    set_up: &[],
     takes_partial_archives: true,
     delete: "delete cluster --name NAME",
     nodes: ["label=io.x-k8s.kind.cluster", "label=io.x-k8s.kind.role"],
@@ -94,7 +103,14 @@ static K3D: Tool = Tool {
     create: "cluster create NAME --config CONFIG --wait --timeout 180s --kubeconfig-update-default=false --kubeconfig-switch-context=false",
     list: "cluster list --no-headers",
     kubeconfig: "kubeconfig get NAME",
-    load: "image import IMAGE --cluster NAME --mode direct",
+    needs: &[&DAEMON, &BR_NETFILTER],
+    needs_to_create: &[&INOTIFY_LIMITS],
+    // k3s has a single CoreDNS. On the control plane no lost node takes it away.
+    set_up: &[
+        "exec SERVER kubectl -n kube-system wait --for=create --timeout=120s deployment/coredns",
+        r#"exec SERVER kubectl -n kube-system patch deployment/coredns -p {"spec":{"template":{"spec":{"nodeSelector":{"node-role.kubernetes.io/control-plane":"true"}}}}}"#,
+        "exec SERVER kubectl -n kube-system rollout status --timeout=300s deployment/coredns",
+    ],
     takes_partial_archives: false,
     delete: "cluster delete NAME",
     // Beside them is one that spreads the load.
@@ -112,6 +128,7 @@ pub struct Made {
     tool: &'static Tool,
     program: Program,
     docker: Program,
+    host: Arc<dyn Host>,
     name: String,
     /// It stays when the run is over.
     keep: bool,
@@ -133,13 +150,23 @@ impl Made {
         };
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Ok(Self { tool, program, docker, name, keep, folder, cores, debt: Mutex::default() })
+        Ok(Self { tool, program, docker, host: Arc::new(ThisHost::default()), name, keep, folder, cores, debt: Mutex::default() })
     }
 
-    async fn check_docker(&self) -> anyhow::Result<()> {
-        let asked = self.docker.run(&["version", "--format", "{{.Server.Version}}"], TIMEOUT).await;
-        asked.with_context(|| format!("Docker does not answer; start it with {}", crate::remedy::START_DOCKER))?;
-        Ok(())
+    /// Checks the host, and returns whether the cluster exists.
+    async fn check(&self) -> anyhow::Result<bool> {
+        self.require(self.tool.needs).await?;
+        let clusters = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
+        let exists = clusters.lines().any(|line| line.split_whitespace().next() == Some(&self.name));
+        if !exists {
+            self.require(self.tool.needs_to_create).await?;
+        }
+        Ok(exists)
+    }
+
+    async fn require(&self, checks: &'static [&'static Check]) -> anyhow::Result<()> {
+        let host = Arc::clone(&self.host);
+        Ok(spawn_blocking(move || host::require(&*host, checks)).await??)
     }
 
     fn kubeconfig(&self) -> PathBuf {
@@ -156,7 +183,7 @@ impl Made {
         let text = |path: &Path| path.to_str().map(ToOwned::to_owned).context("the evidence folder has a name that is no text");
         let (config, kubeconfig) = (text(&config)?, text(kubeconfig)?);
         let mut arguments = words(self.tool.create, &self.name, &[("CONFIG", config.as_str()), ("KUBECONFIG", kubeconfig.as_str())]);
-        let image = env::var(NODE_IMAGE).ok().filter(|image| !image.is_empty() && self.tool.name == KIND.name);
+        let image = self.host.variable(NODE_IMAGE).filter(|_| self.tool.name == KIND.name);
         if let Some(image) = &image {
             arguments.extend(["--image", image]);
         }
@@ -166,6 +193,10 @@ impl Made {
                 return Err(error.context(format!("and what is there of it stays ({rest:#}); remove it with: {}", self.removal())));
             }
             return Err(error.context("no cluster could be made"));
+        }
+        let server = format!("{}-{}-server-0", self.tool.name, self.name);
+        for line in self.tool.set_up {
+            self.docker.run(&words(line, &self.name, &[("SERVER", &server)]), CREATE).await?;
         }
         Ok(())
     }
@@ -196,7 +227,7 @@ impl Made {
             return Ok(());
         }
         let archive = archive.to_str().context("the archive has a name that is no text")?;
-        self.import(archive, &image.name).await
+        self.import(archive).await
     }
 
     /// Most stand-ins hold this program. It goes to the nodes once, as a layer of the client image.
@@ -217,20 +248,25 @@ impl Made {
         self.load(&file, &written).await
     }
 
-    /// Imports one image at a time, with kind on one node per core. More imports stall the API server, and with it running scenarios.
-    async fn import(&self, archive: &str, name: &str) -> anyhow::Result<()> {
+    /// Imports one image at a time, on one node per core. More imports stall the API server, and with it running scenarios.
+    async fn import(&self, archive: &str) -> anyhow::Result<()> {
         static IMPORT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         let _turn = IMPORT.lock().await;
-        let is_kind = self.tool.name == KIND.name;
-        for nodes in self.nodes().await?.chunks(if is_kind { self.cores } else { usize::MAX }) {
-            self.program.run(&words(self.tool.load, &self.name, &[("IMAGE", archive), ("NODES", &nodes.join(","))]), LOAD).await?;
+        for nodes in self.nodes().await?.chunks(self.cores) {
+            if self.tool.name == KIND.name {
+                self.program.run(&["load", "image-archive", archive, "--name", &self.name, "--nodes", &nodes.join(",")], LOAD).await?;
+            } else {
+                try_join_all(nodes.iter().map(|node| self.import_on(node, archive))).await?;
+            }
         }
-        // k3d only logs a failure.
-        anyhow::ensure!(
-            is_kind || self.has(name, "sha256:").await,
-            "k3d did not import {name} on every node; see `k3d image import --verbose`"
-        );
         Ok(())
+    }
+
+    /// `k3d image import` feeds all nodes from one stream, may close it early, and only logs the failure.
+    async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
+        let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
+        let import = ["exec", "-i", node, "ctr", "-n", "k8s.io", "images", "import", "--all-platforms", "-"];
+        self.docker.run_with(input.into(), &import, LOAD).await
     }
 
     /// Saves an image of Docker for this machine's platform. With the containerd store, its index also names platforms that are not here.
@@ -244,14 +280,18 @@ impl Made {
         Ok(())
     }
 
-    /// Sees to it that this machine's Docker has an image, and gives its id.
-    async fn in_docker(&self, image: &str) -> anyhow::Result<String> {
-        let inspect = ["image", "inspect", "--format", "{{.Id}}", image];
-        if let Ok(id) = self.docker.run(&inspect, TIMEOUT).await {
-            return Ok(id);
+    /// Sees to it that this machine's Docker has an image, and gives its id. The inner error says why it cannot be pulled.
+    async fn in_docker(&self, image: &str) -> anyhow::Result<Result<String, String>> {
+        let inspect = ["image", "inspect", "--format", "{{.ID}}", image];
+        // After any other error, a pull could replace the user's build.
+        match self.docker.run(&inspect, TIMEOUT).await {
+            Err(error) if crate::image::Docker::lacks_image(&error.to_string()) => {}
+            id => return id.map(Ok),
         }
-        self.docker.run(&["pull", "--quiet", image], PULL).await?;
-        self.docker.run(&inspect, TIMEOUT).await
+        match self.docker.run(&["pull", "--quiet", image], PULL).await {
+            Ok(_) => self.docker.run(&inspect, TIMEOUT).await.map(Ok),
+            Err(error) => Ok(Err(format!("{error:#}"))),
+        }
     }
 
     async fn delete(&self) -> anyhow::Result<()> {
@@ -267,10 +307,8 @@ impl Made {
 #[async_trait]
 impl Source for Made {
     async fn get(&self, journal: &Journal) -> anyhow::Result<Given> {
-        self.check_docker().await?;
-        let there = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
         let kubeconfig = self.kubeconfig();
-        if !there.lines().any(|line| line.split_whitespace().next() == Some(&self.name)) {
+        if !self.check().await? {
             self.create(journal, &kubeconfig).await?;
         }
         let text = self.program.run(&words(self.tool.kubeconfig, &self.name, &[]), LOAD).await?;
@@ -300,15 +338,15 @@ impl Source for Made {
         if reference.digest.is_some() {
             return Ok(Ok(()));
         }
-        let id = match self.in_docker(image).await {
+        let id = match self.in_docker(image).await? {
             Ok(id) => id,
-            Err(error) => return Ok(Err(format!("{error:#}"))),
+            Err(reason) => return Ok(Err(reason)),
         };
         if !self.has(&reference.full(), id.trim()).await {
             let folder = tempfile::tempdir()?;
             let archive = folder.path().join("image.tar").display().to_string();
             self.save(image, &archive).await?;
-            self.import(&archive, &reference.full()).await?;
+            self.import(&archive).await?;
         }
         Ok(Ok(()))
     }
@@ -339,111 +377,123 @@ pub(in crate::targets::kube) async fn delete(tool: &str, name: &str) -> anyhow::
     Program::find(tool)?.run(&words(known.delete, name, &[]), DELETE).await.map(drop)
 }
 
+/// kind is tested through the real program, in `tests/kind`. k3d's node image is not available to the tests, so these record its command lines.
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::recorded::Recorded;
     use rstest::rstest;
     use std::fs;
 
-    /// A tool and a Docker that write down how they were called and answer as the real ones do.
+    /// A k3d and a Docker that write down how they were called.
     fn recorder(folder: &Path) -> PathBuf {
         let path = folder.join("tool");
         let script = r#"#!/bin/sh
-echo "$@" >>"$(dirname "$0")/calls"
+cd "$(dirname "$0")" && echo "$@" >>calls
 case "$1 $2" in
-  'cluster list' | 'get clusters') [ ! -e "$(dirname "$0")/made" ] || echo 'conformance 1/1 5/5 true' ;;
-  'cluster create' | 'create cluster') : >"$(dirname "$0")/made" ;;
-  'kubeconfig get' | 'get kubeconfig') echo 'kind: Config' ;;
-  'image import') [ -e "$(dirname "$0")/fails" ] || echo sha256:0 >"$(dirname "$0")/second" ;;
+  'cluster list') [ ! -e made ] || echo 'conformance 1/1 5/5 true' ;;
+  'cluster create') : >made ;;
+  'kubeconfig get') echo 'kind: Config' ;;
+  'exec -i') [ ! -e fails ] || { echo 'ctr: short read' >&2; exit 1; }; cat >"imported-on-$3" ;;
   'version --format') echo linux/amd64 ;;
   'image inspect') echo sha256:3c ;;
+  'save --platform') : >"$5" ;;
   'ps --all') echo node-1 && echo conformance-external-load-balancer && echo node-2 ;;
   'exec node-1') echo '{"config":{"digest":"sha256:1a"}}' ;;
-  'exec node-2') cat "$(dirname "$0")/second" ;;
+  'exec node-2') cat second ;;
 esac
 "#;
         crate::write_script(&path, script);
         path
     }
 
-    fn source(tool: &'static Tool, folder: &Path) -> Made {
+    fn source(tool: &'static Tool, host: &str, folder: &Path) -> Made {
         let path = recorder(folder);
-        let (name, folder) = ("conformance".to_owned(), folder.to_path_buf());
         Made {
             tool,
             program: Program { path: path.clone() },
             docker: Program { path },
-            name,
+            host: Arc::new(Recorded::load(host)),
+            name: "conformance".into(),
             keep: false,
-            folder,
+            folder: folder.to_path_buf(),
             cores: 1,
             debt: Mutex::default(),
         }
     }
 
-    #[rstest]
-    #[case(
-        &KIND,
-        "get clusters\ncreate cluster --name conformance --kubeconfig FOLDER/kubeconfig --config FOLDER/kind.yaml --wait 180s\n\
-         get kubeconfig --name conformance\nload image-archive /tmp/a.tar --name conformance --nodes node-1\n\
-         load image-archive /tmp/a.tar --name conformance --nodes node-2\n\
-         load image-archive /tmp/sha256:2b.tar --name conformance --nodes node-1\n\
-         load image-archive /tmp/sha256:2b.tar --name conformance --nodes node-2\ndelete cluster --name conformance\n"
-    )]
-    #[case(
-        &K3D,
-        "cluster list --no-headers\ncluster create conformance --config FOLDER/k3d.yaml --wait --timeout 180s \
-         --kubeconfig-update-default=false --kubeconfig-switch-context=false\n\
-         kubeconfig get conformance\nimage import /tmp/a.tar --cluster conformance --mode direct\n\
-         image import /tmp/sha256:2b.tar --cluster conformance --mode direct\ncluster delete conformance\n"
-    )]
+    fn calls(folder: &Path) -> String {
+        fs::read_to_string(folder.join("calls")).unwrap_or_default().replace(folder.to_str().expect("text"), "FOLDER")
+    }
+
     #[tokio::test]
-    async fn a_cluster_is_made_by_the_documented_command_line_and_deleted_again(#[case] tool: &'static Tool, #[case] expected: &str) {
+    async fn a_cluster_is_made_by_the_documented_command_line_and_deleted_again() {
         let folder = tempfile::tempdir().expect("a folder");
-        let source = source(tool, folder.path());
+        let source = source(&K3D, "macos", folder.path());
         let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
         let given = source.get(&journal).await.expect("made");
-        assert_eq!((given.access.context, given.target), (format!("{}-conformance", tool.name), tool.name));
+        assert_eq!((given.access.context.as_str(), given.target), ("k3d-conformance", "k3d"));
         assert!(!source.stays());
-        let image = Archived { name: "docker.io/library/a:1".into(), id: "sha256:1a".into(), length: 9 };
-        source.load(Path::new("/tmp/a.tar"), &image).await.expect("brought, since one node has none");
-        for had in ["sha256:2b", "sha256:1a"] {
-            fs::write(folder.path().join("second"), had).expect("written");
-            source.load(Path::new(&format!("/tmp/{had}.tar")), &image).await.expect("there");
-        }
         source.give_back(&journal).await.expect("deleted");
         journal.end().expect("nothing is owed");
-        let calls = fs::read_to_string(folder.path().join("calls")).expect("calls");
-        let calls = calls.replace(folder.path().to_str().expect("text"), "FOLDER");
-        let calls: String = calls.split_inclusive('\n').filter(|call| !call.starts_with("ps ") && !call.starts_with("exec ")).collect();
-        let image = env::var(NODE_IMAGE).map(|image| format!(" --image {image}")).unwrap_or_default();
-        assert_eq!(calls.replace(&image, ""), format!("version --format {{{{.Server.Version}}}}\n{expected}"));
-    }
-
-    #[tokio::test]
-    async fn an_image_of_docker_is_saved_for_one_platform_and_a_silent_failure_of_k3d_is_an_error() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let source = source(&K3D, folder.path());
-        fs::write(folder.path().join("fails"), "").expect("written");
-        let error = source.bring("redis:7", None).await.expect_err("one node lacks it");
-        assert!(error.to_string().starts_with("k3d did not import docker.io/library/redis:7"), "{error}");
-        let calls = fs::read_to_string(folder.path().join("calls")).expect("calls");
-        assert!(calls.contains("\nsave --platform linux/amd64 --output "), "{calls}");
+        let set_up = K3D.set_up.join("\n").replace("SERVER", "k3d-conformance-server-0");
+        let expected = format!(
+            "cluster list --no-headers\ncluster create conformance --config FOLDER/k3d.yaml --wait --timeout 180s \
+             --kubeconfig-update-default=false --kubeconfig-switch-context=false\n{set_up}\n\
+             kubeconfig get conformance\ncluster delete conformance\n"
+        );
+        assert_eq!(calls(folder.path()), expected);
     }
 
     #[rstest]
-    #[case(&KIND)]
-    #[case(&K3D)]
+    #[case::one_node_lacks_it("", true)]
+    #[case::one_node_has_another("sha256:2b", true)]
+    #[case::all_have_it("sha256:1a", false)]
     #[tokio::test]
-    async fn a_cluster_that_was_there_is_used_and_left(#[case] tool: &'static Tool) {
+    async fn each_node_gets_the_whole_archive_unless_all_have_the_image(#[case] second_has: &str, #[case] is_imported: bool) {
         let folder = tempfile::tempdir().expect("a folder");
-        let source = source(tool, folder.path());
+        let archive = folder.path().join("a.tar");
+        fs::write(&archive, "layers").and_then(|()| fs::write(folder.path().join("second"), second_has)).expect("written");
+        let image = Archived { name: "docker.io/library/a:1".into(), id: "sha256:1a".into(), length: 9 };
+        source(&K3D, "macos", folder.path()).load(&archive, &image).await.expect("loaded");
+        for node in ["node-1", "node-2"] {
+            let imported = fs::read_to_string(folder.path().join(format!("imported-on-{node}"))).ok();
+            assert_eq!(imported.as_deref(), is_imported.then_some("layers"));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_image_of_docker_is_saved_for_one_platform_and_a_failed_import_is_an_error() {
+        let folder = tempfile::tempdir().expect("a folder");
+        fs::write(folder.path().join("fails"), "").expect("written");
+        let error = source(&K3D, "macos", folder.path()).bring("redis:7", None).await.expect_err("the import fails");
+        assert!(error.to_string().contains("node-1") && error.to_string().ends_with("ctr: short read"), "{error}");
+        assert!(calls(folder.path()).contains("\nsave --platform linux/amd64 --output "));
+    }
+
+    #[rstest]
+    #[case(&KIND, "ubuntu-24.04", "run `sudo sysctl -w fs.inotify.max_user_instances=512`")]
+    #[case(&K3D, "hosted-runner", "run `sudo modprobe br_netfilter`")]
+    #[case(&KIND, "debian-12", "install it with `sudo apt-get install docker.io`")]
+    #[tokio::test]
+    async fn no_cluster_is_created_on_a_host_that_fails_a_check(#[case] tool: &'static Tool, #[case] host: &str, #[case] remedy: &str) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
+        let error = source(tool, host, folder.path()).get(&journal).await.err().expect("a check fails");
+        assert!(error.to_string().ends_with(remedy), "{error}");
+        assert!(!calls(folder.path()).contains("create"));
+    }
+
+    #[tokio::test]
+    async fn a_cluster_that_was_there_is_used_and_left() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let source = source(&K3D, "macos", folder.path());
         fs::write(folder.path().join("made"), "").expect("written");
         let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
         source.get(&journal).await.expect("used");
         assert!(source.stays());
         source.give_back(&journal).await.expect("left");
-        let calls = fs::read_to_string(folder.path().join("calls")).expect("calls");
+        let calls = calls(folder.path());
         assert!(!calls.contains("create") && !calls.contains("delete"), "{calls}");
     }
 
@@ -454,7 +504,7 @@ esac
     #[tokio::test]
     async fn the_kubeconfig_stays_in_the_evidence_only_if_it_is_needed(#[case] keep: bool, #[case] owes: bool, #[case] stays: bool) {
         let folder = tempfile::tempdir().expect("a folder");
-        let source = Made { keep, ..source(&KIND, folder.path()) };
+        let source = Made { keep, ..source(&K3D, "macos", folder.path()) };
         fs::write(folder.path().join("made"), "").expect("written");
         let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
         let kubeconfig = source.get(&journal).await.expect("used").access.kubeconfig;

@@ -50,8 +50,7 @@ fn make_base() -> Result<Cgroup, String> {
         }
     }
     // The nearest is the one that may be delegated to us.
-    let why = refused.into_iter().next().unwrap_or_else(|| "no control group with the memory controller is mounted".into());
-    Err(format!("{why}. Run as root, or where systemd delegates groups: systemd-run --user --scope"))
+    Err(refused.into_iter().next().unwrap_or_else(|| "no control group with the memory controller is mounted".into()))
 }
 
 fn try_base(path: &Path, version: CgroupVersion) -> Result<(), String> {

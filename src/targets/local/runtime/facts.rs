@@ -1,6 +1,7 @@
 //! What this machine lets us do, found by trying once.
 
 use super::{super::node, cgroup};
+use crate::host::{find_program, pods};
 use std::{
     fs,
     os::unix::fs::chown,
@@ -36,7 +37,13 @@ pub struct Facts {
 #[must_use]
 pub fn facts() -> &'static Facts {
     static FACTS: OnceLock<Facts> = OnceLock::new();
-    FACTS.get_or_init(|| Facts { run_as_user: try_user(), memory_limit: cgroup::base().map(|_| ()).map_err(str::to_owned) })
+    let memory_limit = || cgroup::base().map(|_| ()).map_err(|reason| format!("{reason}; {}", pods::DELEGATE));
+    FACTS.get_or_init(|| Facts { run_as_user: try_user(), memory_limit: memory_limit() })
+}
+
+/// The same for the check of the host, which adds the remedies.
+pub(in crate::targets::local) fn trial() -> pods::Trial {
+    pods::Trial::Entered { no_other_users: try_user().err(), no_memory_limits: cgroup::base().err().map(str::to_owned) }
 }
 
 fn try_user() -> Result<(), String> {
@@ -76,9 +83,5 @@ pub(in crate::targets::local) fn probe(cgroup: &str) -> ExitCode {
 /// The program `nft`, which ordinary users often do not have in their PATH.
 pub(in crate::targets::local) fn nft() -> Option<&'static Path> {
     static NFT: OnceLock<Option<PathBuf>> = OnceLock::new();
-    NFT.get_or_init(|| {
-        let elsewhere = ["/usr/sbin/nft", "/sbin/nft", "/usr/local/sbin/nft"].map(PathBuf::from);
-        which::which("nft").ok().or_else(|| elsewhere.into_iter().find(|path| path.is_file()))
-    })
-    .as_deref()
+    NFT.get_or_init(|| find_program("nft")).as_deref()
 }

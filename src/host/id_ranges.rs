@@ -1,27 +1,23 @@
 //! The ranges of user and group ids that an ordinary user may give to pods.
 
-use nix::unistd::{Uid, User};
-use std::{fs, io};
+use super::{Failure, Host};
 
 /// The programs that map the range of user ids, and that of group ids.
-pub(super) const TOOLS: [&str; 2] = ["newuidmap", "newgidmap"];
+pub(crate) const TOOLS: [&str; 2] = ["newuidmap", "newgidmap"];
 
-/// The start and length of this user's two ranges. The error names the commands that get them.
-pub(crate) fn find() -> Result<[(u32, u32); 2], String> {
-    let uid = Uid::effective();
-    let user = User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
-    let read = |file| match fs::read_to_string(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        text => text.map_err(|error| format!("{file}: {error}")),
-    };
-    let (uids, gids) = (read("/etc/subuid")?, read("/etc/subgid")?);
-    let has_tools = TOOLS.iter().all(|tool| which::which(tool).is_ok());
-    match range(&uids, &user, uid.as_raw()).zip(range(&gids, &user, uid.as_raw())) {
+/// The start and length of this user's two ranges.
+pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
+    let (uid, user) = host.user();
+    // A missing file gives no range.
+    let [uids, gids] = ["/etc/subuid", "/etc/subgid"].map(|file| host.read(file).unwrap_or_default());
+    let has_tools = TOOLS.iter().all(|tool| host.find(tool).is_some());
+    match range(&uids, &user, uid).zip(range(&gids, &user, uid)) {
         Some(ranges) if has_tools => Ok(ranges.into()),
-        Some(_) => Err("newuidmap is not installed; run `sudo apt-get install uidmap`".into()),
+        Some(_) => Err(Failure { reason: "newuidmap is not installed".into(), remedy: "run `sudo apt-get install uidmap`".into() }),
         None => {
             let (install, uids, gids) = (if has_tools { "" } else { "sudo apt-get install uidmap && " }, unused(&uids), unused(&gids));
-            Err(format!("{user} has no uid range; run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"))
+            let remedy = format!("run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`");
+            Err(Failure { reason: format!("{user} has no uid range"), remedy })
         }
     }
 }

@@ -1,0 +1,111 @@
+//! What `doctor` looks at beside the host's checks: images, the programs that stand in for them, cores and disk space.
+
+use super::{super::Arguments, Row};
+use crate::{
+    evidence::free_mebibytes,
+    host::{
+        Host, Status,
+        programs::{Version, installed},
+    },
+    image::Store,
+    remedy::Os,
+    targets::image::{Programs, cache, is_without_registries},
+};
+use std::{path::Path, thread::available_parallelism};
+
+pub(super) fn rows(host: &dyn Host, arguments: &Arguments) -> Vec<Row> {
+    let mut rows = Vec::new();
+    // Elsewhere the container has its own programs and images.
+    if host.os() == Os::Linux {
+        rows.push(optional("images", "pods run the images that the manifests name", images(arguments)));
+        rows.extend(stand_ins(host));
+    }
+    rows.push(optional("cores", "scenarios run at the same time", cores()));
+    rows.push(Row { is_required: true, ..optional("disk", "volumes of the pods and evidence", disk()) });
+    rows
+}
+
+fn optional(name: &'static str, purpose: &'static str, status: Status) -> Row {
+    Row { name, purpose, is_required: false, status }
+}
+
+fn stand_ins(host: &dyn Host) -> [Row; 6] {
+    let programs = Programs::find();
+    let apt = |package: &str| format!("`sudo apt-get install {package}`");
+    let redis = |oldest: Version, install: &str| {
+        let remedy = format!("install it with {install}");
+        let servers = match programs.redis_servers() {
+            Ok(servers) => servers,
+            Err(missing) => return Status::fails(missing.reason, remedy),
+        };
+        let new_enough = servers.iter().filter(|(version, _)| Version::find(version).is_none_or(|(version, _)| version >= oldest));
+        let found: Vec<String> = new_enough.map(|(version, path)| format!("{version} at {}", path.display())).collect();
+        if found.is_empty() { Status::fails("each redis-server is older", remedy) } else { Status::Works(found.join(", ")) }
+    };
+    let postgres = match programs.image("postgres") {
+        Ok(image) => Status::Works(image.programs.values().next_back().map(|path| path.display().to_string()).unwrap_or_default()),
+        Err(missing) => Status::fails(missing.reason, format!("install it with {}", apt("postgresql"))),
+    };
+    let without_registries = |name, purpose, status| Row { is_required: is_without_registries(), ..optional(name, purpose, status) };
+    let program = |name: &str, package: &str| installed(host, name, &["--version"], &apt(package));
+    let redis_7_2 = redis(Version(7, 2), "`ci/bootstrap --all` in a checkout of redis-conformance, which builds Redis 8.2");
+    [
+        without_registries(
+            "redis-server",
+            "runs in the pods if no image comes from a registry",
+            redis(Version(0, 0), &apt("redis-server")),
+        ),
+        without_registries(
+            "redis-cli",
+            "probes and runbooks call it if no image comes from a registry",
+            program("redis-cli", "redis-tools"),
+        ),
+        optional("redis 7.2", "manifests that need Redis 7.2 or later", redis_7_2),
+        optional("exporter", "the metrics exporter beside Redis", program("prometheus-redis-exporter", "prometheus-redis-exporter")),
+        optional("postgresql", "the databases of tenants, which some guarantees need", postgres),
+        optional("promtool", "tests alerts and the queries of dashboards", program("promtool", "prometheus")),
+    ]
+}
+
+/// Where images come from and where they are kept; no registry is asked.
+fn images(arguments: &Arguments) -> Status {
+    if is_without_registries() {
+        return Status::fails(
+            "from no registry: REDIS_CONFORMANCE_WITHOUT_REGISTRY is set",
+            "run `unset REDIS_CONFORMANCE_WITHOUT_REGISTRY`",
+        );
+    }
+    let registries = match arguments.config() {
+        Ok(config) => config.registries,
+        Err(problem) => return Status::fails(problem.error.to_string(), "correct the config file"),
+    };
+    let source = if registries.offline { "only those pulled before (registries.offline)" } else { "from registries" };
+    let mirrors: String = registries.mirrors.iter().map(|(registry, mirror)| format!(", {registry} from {mirror}")).collect();
+    match cache().and_then(|folder| Ok((Store::open(&folder)?.list()?.len(), folder))) {
+        Ok((number, folder)) => Status::Works(format!("{source}{mirrors}; {number} in {}", folder.display())),
+        Err(error) => Status::fails(format!("they cannot be kept: {error}"), "name a folder for images in XDG_CACHE_HOME"),
+    }
+}
+
+fn cores() -> Status {
+    match available_parallelism() {
+        Ok(cores) if cores.get() >= 2 => Status::Works(cores.to_string()),
+        Ok(cores) => Status::fails(cores.to_string(), "use two or more cores, or add `--jobs 2`"),
+        Err(error) => Status::Unknown(error.to_string()),
+    }
+}
+
+fn disk() -> Status {
+    const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for volumes, --evidence for evidence";
+    let free = |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
+    let temporary = std::env::temp_dir();
+    match (free(&temporary), free(Path::new("."))) {
+        (Ok(volumes), Ok(evidence)) if volumes >= 512 && evidence >= 64 => {
+            Status::Works(format!("{volumes} MiB in {}, {evidence} MiB here", temporary.display()))
+        }
+        (Ok(volumes), Ok(evidence)) => {
+            Status::fails(format!("{volumes} MiB in {} (512 wanted), {evidence} MiB here (64 wanted)", temporary.display()), REMEDY)
+        }
+        (Err(reason), _) | (_, Err(reason)) => Status::fails(reason, REMEDY),
+    }
+}

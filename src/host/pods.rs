@@ -1,0 +1,141 @@
+//! Checks of what pods need on this machine: nftables, namespaces, a uid range and cgroups.
+
+use super::{Check, Host, Status, id_ranges};
+use std::path::Path;
+
+/// Ubuntu's AppArmor takes all capabilities from a user namespace whose creator has neither a profile nor `CAP_SYS_ADMIN`.
+const APPARMOR_RESTRICTS: &str = "kernel.apparmor_restrict_unprivileged_userns";
+/// Debian's switch for the user namespaces of processes without `CAP_SYS_ADMIN`.
+const UNPRIVILEGED_CLONE: &str = "kernel.unprivileged_userns_clone";
+pub(super) const MAX_NAMESPACES: &str = "user.max_user_namespaces";
+
+/// How to get a cgroup in which memory can be limited.
+pub(crate) const DELEGATE: &str = "run as root, or in a delegated cgroup: `systemd-run --user --scope -p Delegate=yes redis-conformance …`";
+
+/// What this program found when it entered its namespaces as a run does.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[serde(tag = "outcome", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
+pub(crate) enum Trial {
+    /// Each field is the reason why that does not work, if it does not.
+    Entered { no_other_users: Option<String>, no_memory_limits: Option<String> },
+    /// The kernel refused.
+    Refused { reason: String },
+    /// It failed for another reason.
+    Failed { reason: String },
+}
+
+pub(crate) const NFT: Check = Check {
+    name: "nft",
+    purpose: "Services and network policies",
+    run: |host| match host.find("nft") {
+        Some(path) => Status::Works(path.display().to_string()),
+        None => Status::fails("nft is not installed", "install it with `sudo apt-get install nftables`"),
+    },
+};
+
+pub(crate) const NAMESPACES: Check = Check {
+    name: "namespaces",
+    purpose: "each pod runs in its own namespaces",
+    run: |host| match host.trial() {
+        Some(Trial::Entered { .. }) => Status::Works("this program may create them".into()),
+        Some(Trial::Refused { reason }) => Status::fails(reason, namespaces_remedy(host)),
+        Some(Trial::Failed { reason }) => Status::fails(reason, "fix that, or add `--target docker`"),
+        None => Status::Unknown("not tried".into()),
+    },
+};
+
+pub(crate) const UID_RANGE: Check =
+    Check { name: "uid range", purpose: "processes run under the uid that the manifest asks for (capability run-as-user)", run: uid_range };
+
+pub(crate) const MEMORY_LIMITS: Check = Check {
+    name: "memory limits",
+    purpose: "a container that exceeds its memory limit is killed (capability memory-limit)",
+    run: |host| match host.trial() {
+        Some(Trial::Entered { no_memory_limits: None, .. }) => Status::Works("a cgroup with a limit can be created".into()),
+        Some(Trial::Entered { no_memory_limits: Some(reason), .. }) => Status::fails(reason, DELEGATE),
+        _ => Status::Unknown("not tried without namespaces".into()),
+    },
+};
+
+fn uid_range(host: &dyn Host) -> Status {
+    let found = match host.user() {
+        (0, _) => Ok("root".into()),
+        _ => id_ranges::find(host).map(|[(start, count), _]| format!("{count} ids from {start}")),
+    };
+    match (found, host.trial()) {
+        (Err(failure), _) => Status::Fails(failure),
+        (Ok(_), Some(Trial::Entered { no_other_users: Some(reason), .. })) => Status::fails(reason, "add `--target docker`"),
+        (Ok(range), _) => Status::Works(range),
+    }
+}
+
+/// The commands that allow namespaces, after the kernel has refused them.
+pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
+    let is_restricted = host.sysctl(APPARMOR_RESTRICTS) == Some(1);
+    let is_switched_off = host.sysctl(UNPRIVILEGED_CLONE) == Some(0);
+    if host.sysctl(MAX_NAMESPACES) == Some(0) {
+        format!("run `sudo sysctl -w {MAX_NAMESPACES}=15000`")
+    } else if ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| host.read(mark).is_some()) {
+        let capability = if is_restricted || is_switched_off { " --cap-add SYS_ADMIN" } else { "" };
+        let options = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined";
+        format!("start this container with `{options}{capability}`")
+    } else if is_switched_off {
+        format!("run `sudo sysctl -w {UNPRIVILEGED_CLONE}=1`")
+    } else if is_restricted {
+        let profile = apparmor_command(&host.program());
+        format!(
+            "AppArmor restricts them. Allow them for this program:\n  {profile}\nor for all programs, until the next boot:\n  sudo sysctl -w {APPARMOR_RESTRICTS}=0"
+        )
+    } else {
+        "add `--target docker`, or run as root. In a container, use `docker run --privileged`".into()
+    }
+}
+
+/// The command that installs an AppArmor profile which allows this program user namespaces, and restricts nothing.
+fn apparmor_command(program: &Path) -> String {
+    let path = program.to_string_lossy();
+    // Cargo ends the name of a test program with a hash, which changes with the dependencies.
+    let is_hash = |end: &str| end.len() == 16 && end.chars().all(|digit| digit.is_ascii_hexdigit());
+    let path = match path.rsplit_once('-') {
+        Some((start, end)) if is_hash(end) => format!("{start}-*"),
+        _ => path.into_owned(),
+    };
+    // Other characters mean something to AppArmor or to the shell.
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._- ".contains(letter);
+    let parts: Vec<&str> = path.split(|letter| !is_plain(letter)).collect();
+    let mut pattern = parts.join("*");
+    while pattern.contains("**") {
+        pattern = pattern.replace("**", "*");
+    }
+    let words: Vec<&str> = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let name = words.join(".");
+    format!(
+        "echo 'abi <abi/4.0>, profile {name} \"{pattern}\" flags=(unconfined) {{ userns, }}' | sudo tee /etc/apparmor.d/{name} | sudo apparmor_parser -r"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::recorded::Recorded, *};
+    use rstest::rstest;
+
+    #[rstest]
+    #[case("/home/ann/.cargo/bin/redis-conformance", r#"home.ann.cargo.bin.redis.conformance "/home/ann/.cargo/bin/redis-conformance""#)]
+    #[case("/shop/target/debug/deps/redis-0123456789abcdef", r#"shop.target.debug.deps.redis "/shop/target/debug/deps/redis-*""#)]
+    #[case("/home/jörg/it's {a} b/rc", r#"home.j.rg.it.s.a.b.rc "/home/j*rg/it*s *a* b/rc""#)]
+    #[case("/home/李明/rc", r#"home.rc "/home/*/rc""#)]
+    fn the_profile_names_this_program(#[case] program: &str, #[case] expected: &str) {
+        let command = apparmor_command(Path::new(program));
+        assert!(command.contains(&format!("profile {expected} flags")), "{command}");
+    }
+
+    #[rstest]
+    #[case("debian-12", "/proc/sys/kernel/unprivileged_userns_clone", "`sudo sysctl -w kernel.unprivileged_userns_clone=1`")]
+    #[case("ubuntu-24.04", "/proc/sys/user/max_user_namespaces", "`sudo sysctl -w user.max_user_namespaces=15000`")]
+    #[case("debian-12", "/.dockerenv", "systempaths=unconfined`")]
+    #[case("ubuntu-24.04", "/.dockerenv", "systempaths=unconfined --cap-add SYS_ADMIN`")]
+    fn the_remedy_fits_what_forbids_namespaces(#[case] host: &str, #[case] file: &str, #[case] expected: &str) {
+        let remedy = namespaces_remedy(&Recorded::load(host).with_file(file, "0"));
+        assert!(remedy.ends_with(expected), "{remedy}");
+    }
+}
