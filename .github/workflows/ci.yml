@@ -24,9 +24,14 @@ jobs:
       - run: |
           rustup toolchain install 1.95 --profile minimal
           cargo +1.95 check --locked --all-features --bins --test kind --test guarantees
+  # README's second command, with no set-up but Rust's version.
   ci:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 360
     env:
       LEVEL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || 'run' }}
     steps:
@@ -39,24 +44,16 @@ jobs:
             ~/.cargo/registry
             ~/.cargo/git
             target
-          key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
-          restore-keys: ci-${{ runner.os }}-
-      # Pods of the local target are namespaces of an ordinary user; seven nodes watch more files than the runner allows.
-      - run: |
-          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-          sudo sysctl -w fs.inotify.max_user_watches=524288 fs.inotify.max_user_instances=512
+          key: ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock') }}
+          restore-keys: ci-${{ runner.arch }}-
       - run: |
           rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
           rustup default 1.95
-      # Go checks what it downloads against its public log.
-      - run: |
-          go install sigs.k8s.io/kind@v0.33.0
-          echo "$(go env GOPATH)/bin" >>"$GITHUB_PATH"
       - run: ci/"$LEVEL" --kind
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         if: failure()
         with:
-          name: evidence
+          name: evidence-${{ runner.arch }}
           path: |
             .redis-conformance/evidence
             target/tmp/features

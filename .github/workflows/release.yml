@@ -12,10 +12,11 @@ jobs:
     strategy:
       matrix:
         include:
-          - { arch: amd64, target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04 }
-          - { arch: arm64, target: aarch64-unknown-linux-gnu, runner: ubuntu-22.04-arm }
-    # A program that is linked here needs glibc 2.35 at most, as Debian 12 and Ubuntu 22.04 have it.
+          - { arch: amd64, target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04 }
+          - { arch: arm64, target: aarch64-unknown-linux-gnu, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
+    # The runner's own glibc is too new for Debian 12 and Ubuntu 22.04.
+    container: rust:1.95-bookworm
     timeout-minutes: 60
     permissions:
       contents: read
@@ -24,9 +25,11 @@ jobs:
         with:
           persist-credentials: false
       - run: ci/notes "$TAG"
-      - run: |
-          rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 build --locked --profile dist --features docker,kind,k3d
+      - run: cargo build --locked --profile dist --features docker,kind,k3d
+      - name: Check that the program runs with glibc 2.35
+        shell: bash
+        run: |
+          { objdump -T target/dist/redis-conformance | grep -o 'GLIBC_[0-9.]*'; echo GLIBC_2.35; } | sort -V | tail -n 1 | grep -x GLIBC_2.35
       - env:
           NAME: redis-conformance-${{ matrix.target }}
         run: |
