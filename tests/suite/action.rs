@@ -1,131 +1,169 @@
-//! What `action.yml` runs, against a release and a GitHub of our own, and the CI jobs of the manual.
+//! What `action.yml` runs: this program and GitHub's `gh`, against a release and an API on loopback. Also the CI jobs of the manual.
 
+use serde_json::{Value, json};
 use std::{
     fs,
-    os::unix::fs::PermissionsExt as _,
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
     path::Path,
     process::{Command, Output},
+    sync::{Arc, Mutex},
+    thread,
 };
 use tempfile::TempDir;
 
-/// Stands for the program: it finds that writes are lost.
-const PROGRAM: &str = r#"#!/bin/sh
-printf '%s\n' "$*" >"$OUT/asked"
-echo '::warning::a folder of that name'
-[ ! -e "$OUT/crash" ] || exit 70
-for word; do
-  case $word in
-  markdown=*) printf '<!-- redis-conformance gate -->\nlost\n' >"${word#*=}" ;;
-  github=*) echo '::error file=redis.yaml,line=7::lost' >"${word#*=}" ;;
-  esac
-done
-exit 1
-"#;
+const REDIS: &str = include_str!("../../ci/bench/redis.yaml");
+const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
+/// A name that is a command to a shell and to the runner.
+const FOLDER: &str = "::warning::$(>bad)";
 
-/// Stands for GitHub's program: it knows the comment that the file names.
-const GH: &str = r#"#!/bin/sh
-case "$*" in
-*--paginate*) cat "$OUT/comment" 2>/dev/null || true ;;
-*) printf '%s\n' "$*" >>"$OUT/written"; cat "$(printf %s "$*" | sed 's/.*body=@//')" >"$OUT/body"; ! cat "$OUT/forbidden" >&2 2>/dev/null ;;
-esac
-"#;
-
-fn program(path: &Path, text: &str) {
-    fs::write(path, text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o755))).expect("written");
+/// The comments of pull request 7.
+#[derive(Default)]
+struct GitHub {
+    comments: Vec<Value>,
+    /// The status and message with which it refuses to write.
+    refusal: Option<(u16, &'static str)>,
 }
 
-/// A release, and the programs that a runner has.
-fn scene() -> TempDir {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+impl GitHub {
+    fn answer(&mut self, method: &str, path: &str, body: &[u8]) -> (u16, Value) {
+        let text = || serde_json::from_slice::<Value>(body).expect("JSON")["body"].clone();
+        match (method, path.split_once("/repos/shop/deploy/issues/").map(|(_, rest)| rest.split('?').next()), self.refusal) {
+            ("GET", Some(Some("7/comments")), _) => return (200, json!(self.comments)),
+            (_, _, Some((status, message))) => return (status, json!({"message": message})),
+            ("POST", Some(Some("7/comments")), _) => {
+                self.comments.push(json!({"id": self.comments.len(), "user": {"login": "github-actions[bot]"}, "body": text()}));
+            }
+            ("PATCH", Some(Some(rest)), _) => {
+                let id: usize = rest.trim_start_matches("comments/").parse().expect("an id");
+                self.comments[id]["body"] = text();
+            }
+            _ => return (404, json!({"message": "Not Found"})),
+        }
+        (200, json!({}))
+    }
+
+    fn serve(&mut self, stream: &mut TcpStream) {
+        let mut reader = BufReader::new(&*stream);
+        let head: Vec<String> = (&mut reader).lines().map(|line| line.expect("a line")).take_while(|line| !line.is_empty()).collect();
+        let mut body = vec![0; head.iter().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok()).unwrap_or(0)];
+        reader.read_exact(&mut body).expect("the body");
+        let request: Vec<&str> = head[0].split(' ').collect();
+        let (status, answer) = self.answer(request[0], request[1], &body);
+        write!(stream, "HTTP/1.1 {status} \r\nContent-Type: application/json\r\nConnection: close\r\n\r\n{answer}").expect("sent");
+    }
+}
+
+/// A release of this program, a repository whose last commit removes a claim, and the API.
+struct Job {
+    folder: TempDir,
+    github: Arc<Mutex<GitHub>>,
+    api: String,
+}
+
+impl Job {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let manifests = folder.path().join("repository").join(FOLDER);
+        fs::create_dir_all(&manifests).expect("made");
+        for text in [REDIS, &REDIS.replace(CLAIM, "emptyDir: {}")] {
+            fs::write(manifests.join("redis.yaml"), text).expect("written");
+            shell(
+                &folder.path().join("repository"),
+                "git init -q && git add -A && git -c user.name=a -c user.email=a@example.org commit -qm a",
+            );
+        }
+        release(folder.path(), env!("CARGO_BIN_EXE_redis-conformance"));
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let (github, api) = (Arc::<Mutex<GitHub>>::default(), format!("http://{}", listener.local_addr().expect("an address")));
+        let served = Arc::clone(&github);
+        thread::spawn(move || listener.incoming().for_each(|stream| served.lock().unwrap().serve(&mut stream.expect("a connection"))));
+        Self { folder, github, api }
+    }
+
+    fn run(&self, base: &str) -> Output {
+        let folder = self.folder.path().display();
+        let settings = [
+            ("RELEASES", format!("file://{folder}")),
+            ("RUNNER_TEMP", folder.to_string()),
+            ("XDG_CACHE_HOME", format!("{folder}/cache")),
+            ("GITHUB_STEP_SUMMARY", format!("{folder}/summary")),
+            ("GITHUB_REPOSITORY", "shop/deploy".into()),
+            ("PATHS", format!("{FOLDER}\n")),
+            ("BASE", base.into()),
+            ("ARGUMENTS", "--event pod-deleted".into()),
+            ("COMMENT", "true".into()),
+            ("PULL_REQUEST", "7".into()),
+            // For this host `gh` uses plain HTTP, which goes to the proxy.
+            ("GH_HOST", "github.localhost".into()),
+            ("HTTP_PROXY", self.api.clone()),
+            ("http_proxy", self.api.clone()),
+            ("GH_TOKEN", "none".into()),
+            ("GH_CONFIG_DIR", format!("{folder}/gh")),
+            ("GH_NO_UPDATE_NOTIFIER", "1".into()),
+            ("GH_TELEMETRY", "false".into()),
+        ];
+        let mut action = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/action"));
+        action.envs(settings).env_remove("NO_PROXY").env_remove("no_proxy");
+        action.current_dir(self.folder.path().join("repository")).output().expect("it runs")
+    }
+
+    fn comments(&self) -> Vec<String> {
+        self.github.lock().unwrap().comments.iter().map(|comment| comment["body"].as_str().expect("text").to_owned()).collect()
+    }
+}
+
+/// The archive holds a link to the program, so it is made at once.
+fn release(folder: &Path, program: &str) {
     let name = format!("redis-conformance-{}-unknown-linux-gnu", std::env::consts::ARCH);
-    for part in [name.as_str(), "bin"] {
-        fs::create_dir(folder.path().join(part)).expect("made");
-    }
-    program(&folder.path().join(&name).join("redis-conformance"), PROGRAM);
-    program(&folder.path().join("bin/gh"), GH);
-    for tool in ["nft", "newuidmap"] {
-        program(&folder.path().join("bin").join(tool), "#!/bin/sh\n");
-    }
-    let packed = format!("tar -czf {name}.tar.gz {name} && sha256sum {name}.tar.gz >SHA256SUMS");
-    assert!(Command::new("sh").args(["-c", &packed]).current_dir(folder.path()).status().expect("it runs").success());
-    folder
+    shell(folder, &format!("mkdir -p {name} && ln -sf '{program}' {name}/redis-conformance"));
+    shell(folder, &format!("tar -czf {name}.tar.gz {name} && sha256sum {name}.tar.gz >SHA256SUMS"));
 }
 
-fn run(folder: &Path) -> Output {
-    let path = format!("{}:{}", folder.join("bin").display(), std::env::var("PATH").expect("a PATH"));
-    let settings = [
-        ("PATH", path.as_str()),
-        ("RELEASES", &format!("file://{}", folder.display())),
-        ("OUT", &folder.display().to_string()),
-        ("RUNNER_TEMP", &folder.display().to_string()),
-        ("GITHUB_STEP_SUMMARY", &folder.join("summary").display().to_string()),
-        ("GITHUB_REPOSITORY", "shop/deploy"),
-        ("PATHS", "k8s/$(touch bad)\ndeploy\n"),
-        ("BASE", "abc"),
-        ("ARGUMENTS", "--strict"),
-        ("COMMENT", "true"),
-        ("PULL_REQUEST", "7"),
-    ];
-    Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/action")).envs(settings).current_dir(folder).output().expect("it runs")
-}
-
-fn text(folder: &Path, name: &str) -> String {
-    fs::read_to_string(folder.join(name)).unwrap_or_default()
+fn shell(folder: &Path, line: &str) {
+    assert!(Command::new("sh").args(["-c", line]).current_dir(folder).status().expect("it runs").success(), "{line}");
 }
 
 #[test]
 fn a_pull_request_gets_notes_a_summary_and_one_comment() {
-    let folder = scene();
-    let output = run(folder.path());
+    const MARK: &str = "<!-- redis-conformance gate -->";
+    let job = Job::new();
+    job.github.lock().unwrap().comments.push(json!({"id": 0, "user": {"login": "ann"}, "body": MARK}));
+    let output = job.run("HEAD~");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let log = String::from_utf8_lossy(&output.stdout);
     let token = log.lines().next().and_then(|line| line.strip_prefix("::stop-commands::")).expect("commands are off");
-    assert_eq!(
-        log,
-        format!("::stop-commands::{token}\n::warning::a folder of that name\n::{token}::\n::error file=redis.yaml,line=7::lost\n")
-    );
-    assert!(text(folder.path(), "asked").starts_with("gate --base abc --strict --report markdown="));
-    assert!(text(folder.path(), "asked").ends_with(" -- k8s/$(touch bad) deploy\n"));
-    assert_eq!(text(folder.path(), "summary"), "<!-- redis-conformance gate -->\nlost\n");
-    fs::write(folder.path().join("comment"), "42\n").expect("written");
-    run(folder.path());
-    let written = text(folder.path(), "written");
-    let written: Vec<&str> = written.lines().map(|line| line.split(" --field").next().unwrap_or_default()).collect();
-    assert_eq!(
-        written,
-        ["api --silent repos/shop/deploy/issues/7/comments", "api --silent --method PATCH repos/shop/deploy/issues/comments/42"]
-    );
+    let (report, notes) = log.split_once(&format!("\n::{token}::\n")).expect("commands are on again");
+    assert!(report.contains(FOLDER) && notes.starts_with("::error file="), "{log}");
+    assert!(!job.folder.path().join("repository/bad").exists());
+    let summary = fs::read_to_string(job.folder.path().join("summary")).expect("a summary");
+    assert!(summary.starts_with(MARK) && summary.contains("redis.yaml"), "{summary}");
+    assert!(matches!(&job.comments()[..], [_, ours] if ours.starts_with(&summary)), "{:?}", job.comments());
+
+    // A run without a report replaces the comment of its job, and no other.
+    release(job.folder.path(), "/bin/false");
+    assert_eq!(job.run("HEAD~").status.code(), Some(1));
+    let comments = job.comments();
+    assert!(matches!(&comments[..], [other, ours] if other == MARK && ours.contains("not tested (exit 1)")), "{comments:?}");
 }
 
 #[rstest::rstest]
-#[case("gh: Resource not accessible (HTTP 403)", "The job needs the permission")]
-#[case("gh: Bad Gateway (HTTP 502)", "gh: Bad Gateway")]
-fn a_comment_that_is_refused_leaves_the_result_and_says_why(#[case] refusal: &str, #[case] why: &str) {
-    let folder = scene();
-    fs::write(folder.path().join("forbidden"), refusal).expect("written");
-    let output = run(folder.path());
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.code() == Some(1) && told.contains(&format!("::notice::The comment could not be written. {why}")), "{told}");
-}
-
-#[test]
-fn a_run_without_a_report_replaces_the_comment_of_its_job() {
-    let folder = scene();
-    fs::write(folder.path().join("comment"), "42\n").and_then(|()| fs::write(folder.path().join("crash"), "")).expect("written");
-    assert_eq!(run(folder.path()).status.code(), Some(70));
-    let body = text(folder.path(), "body");
-    assert!(
-        text(folder.path(), "written").contains("comments/42") && body.contains("not tested (exit 70)") && body.contains("<!-- job "),
-        "{body}"
-    );
+#[case(403, "Resource not accessible", "The job needs the permission")]
+#[case(502, "Bad Gateway", "gh: Bad Gateway")]
+fn a_comment_that_is_refused_leaves_the_result_and_says_why(#[case] status: u16, #[case] message: &'static str, #[case] why: &str) {
+    let job = Job::new();
+    job.github.lock().unwrap().refusal = Some((status, message));
+    let output = job.run("no-such-revision");
+    let log = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(3) && log.contains(&format!("::notice::The comment could not be written. {why}")), "{output:?}");
 }
 
 #[test]
 fn a_release_that_was_changed_on_its_way_is_not_run() {
-    let folder = scene();
-    fs::write(folder.path().join("SHA256SUMS"), text(folder.path(), "SHA256SUMS").replace(['1', '2', '3'], "0")).expect("written");
-    let output = run(folder.path());
-    assert!(!output.status.success() && text(folder.path(), "asked").is_empty(), "{output:?}");
+    let job = Job::new();
+    shell(job.folder.path(), "sed -i 's/[123]/0/g' SHA256SUMS");
+    let output = job.run("HEAD~");
+    assert!(!output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("::stop-commands::"), "{output:?}");
 }
 
 #[test]
