@@ -1,7 +1,7 @@
 //! Turns the bytes of a file into text: UTF-8, or UTF-16 as PowerShell's `>` writes it.
 
 /// The text, or the line (from 1) of the first bytes that are none.
-pub(super) fn decode(bytes: Vec<u8>) -> Result<String, u64> {
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, u64> {
     let (unit, mark): (fn([u8; 2]) -> u16, usize) = match bytes.as_slice() {
         [0xff, 0xfe, ..] => (u16::from_le_bytes, 2),
         [0xfe, 0xff, ..] => (u16::from_be_bytes, 2),

@@ -85,6 +85,7 @@ pub use self::{
 pub(crate) use build_repair::BuildRepair;
 pub(crate) use concern::{Concern, has_redis_below, mentions_redis};
 pub(crate) use edit::{Edit, addressed};
+pub(crate) use encoding::decode;
 pub use error::ManifestError;
 pub(crate) use expand::expand_within;
 pub(crate) use fact::Source;
@@ -93,7 +94,9 @@ pub(crate) use image::Family;
 pub(crate) use index::Index;
 pub(crate) use kustomization::neighbourhood;
 pub(crate) use meaning::meaning;
-pub(crate) use release::{Change, ChartOptions, InForce, Listed, Owned, POLICIES, Proven, Releases, Searches, is_chart_reference};
+pub(crate) use release::{
+    Change, ChartOptions, InForce, Listed, Owned, POLICIES, Proven, Releases, SECOND_DOCUMENT, Searches, is_chart_reference, redacted_set,
+};
 pub(crate) use relevant::left_alone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -109,8 +109,10 @@ impl Document {
     /// # Errors
     /// [`SpecError`] names file and line: not Gherkin, a scenario outside a Rule, a Rule without exactly one id, an id twice.
     pub fn read(path: &Path) -> Result<Self, SpecError> {
-        let written = gherkin::Feature::parse_path(path, GherkinEnv::default())
-            .map_err(|cause| SpecError::Gherkin { path: path.into(), cause: Box::new(cause) })?;
+        let written = parse(&files::read_text(path)?).map_err(|source| SpecError::Gherkin {
+            path: path.into(),
+            cause: Box::new(gherkin::ParseFileError::Parsing { path: path.into(), error: None, source }),
+        })?;
         let file = Arc::new(path.to_path_buf());
         let place = |at: gherkin::LineCol| Place { file: Arc::clone(&file), line: at.line as u64, column: at.col as u64 };
         if let Some(hollow) =
@@ -177,20 +179,29 @@ impl Document {
         Ok(Self { name: feature.name, path: file, guarantees })
     }
 
-    /// Reads every feature of a folder and its subfolders, in the order of their paths.
+    /// Reads every feature of a folder and its subfolders, in the order of their paths. Other Cucumber suites in subfolders are skipped.
     ///
     /// # Errors
     /// As [`Document::read`]; a folder without a feature is an error too.
     pub fn read_all(path: &Path) -> Result<Vec<Self>, SpecError> {
+        Ok(Self::read_all_with_remarks(path)?.0)
+    }
+
+    /// The same, with a remark on each thing that was skipped.
+    pub(crate) fn read_all_with_remarks(path: &Path) -> Result<(Vec<Self>, Vec<String>), SpecError> {
         if path.is_file() {
-            return Ok(vec![Self::read(path)?]);
+            return Ok((vec![Self::read(path)?], Vec::new()));
         }
-        let files = files::below(path)?;
-        if files.is_empty() {
+        let listing = files::Listing::of(path)?;
+        if listing.files.is_empty() {
             return Err(SpecError::Empty(path.into()));
         }
-        files.iter().map(|file| Self::read(file)).collect()
+        Ok((listing.files.iter().map(|file| Self::read(file)).collect::<Result<_, _>>()?, Vec::from_iter(listing.remarks)))
     }
+}
+
+fn parse(text: &str) -> Result<gherkin::Feature, gherkin::ParseError> {
+    gherkin::Feature::parse(text, GherkinEnv::default())
 }
 
 /// Whether an outline has examples and none of them has a row.
