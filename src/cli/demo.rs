@@ -142,7 +142,11 @@ impl Demo {
             })
         };
         let what = self.what();
-        let mut session = Session::open(&what, &arguments.config()?, display, false, Keeping::default())?;
+        let mut config = arguments.config()?;
+        // The tour shows the built-in systems, whatever the user's are called.
+        config.systems.retain(|_, _| !self.tour);
+        let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
+        let of_selection = session.remarks().into_iter().filter(|_| !self.tour);
         let scenarios = if self.tour { Self::run_tour(&mut session)? } else { self.run_scenes(&mut session, &style) };
         let verdict = session.verdict(scenarios);
         let mut run = session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
@@ -150,6 +154,7 @@ impl Demo {
         let written = self.report(&run, session.folder());
         let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
         let mut remarks: Vec<String> = session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))).collect();
+        remarks.extend(of_selection);
         remarks.push(format!("{}. {page}", first_large(&run.exit().reason)));
         if self.tour {
             remarks = vec![remarks.join("\n"), self.next_commands()];
@@ -181,7 +186,7 @@ impl Demo {
             let of_guarantee = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
             let Some(case) = of_guarantee.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
                 session.finish();
-                return Err(Problem::usage(format!("--tour needs the built-in system {system}; run it in a folder without a config file")));
+                return Err(Problem::usage(format!("--tour needs {id}, which features/{system} lacks; restore it")));
             };
             cases.push(case);
         }

@@ -86,6 +86,7 @@ impl Mutate {
         what.applications = Some(BuiltIn::ALL.iter().filter_map(BuiltIn::worker).map(str::to_owned).collect());
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
+        let of_selection = session.remarks();
         let mut trials = Trial::of(&session.subjects.all, |mutant| {
             self.what.selection().takes(mutant.guarantee)
                 && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
@@ -141,6 +142,7 @@ impl Mutate {
         let folder = session.folder().to_path_buf();
         let remarks = session.provider().remarks();
         let took = session.finish();
+        of_selection.iter().for_each(|remark| super::output::print_error(&format!("note: {remark}")));
         let closed = session.close();
         let baseline = Verdict { scenarios: unchanged, remarks, interrupted };
         let mutation = Mutation { baseline, mutants: results, interrupted };

@@ -1,6 +1,6 @@
 //! Where the systems that come with the product lie: the checkout's files where there are any, else those in the program.
 
-use crate::{built_in::BuiltIn, problem::Problem};
+use crate::problem::Problem;
 use anyhow::Context as _;
 use std::{
     fs,
@@ -15,10 +15,10 @@ static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/embedded
 /// # Errors
 /// When the embedded files cannot be written.
 pub(crate) fn home(spare: &Path) -> Result<PathBuf, Problem> {
-    if is_checkout(Path::new("")) {
+    if is_checkout() {
         return Ok(PathBuf::new());
     }
-    let is_filled = is_checkout(spare);
+    let is_filled = EMBEDDED.last().is_some_and(|(name, _)| spare.join(name).is_file());
     for (name, content) in EMBEDDED.iter().filter(|_| !is_filled) {
         let path = spare.join(name);
         let folder = path.parent().unwrap_or(spare);
@@ -29,9 +29,17 @@ pub(crate) fn home(spare: &Path) -> Result<PathBuf, Problem> {
     Ok(spare.to_path_buf())
 }
 
-/// Whether a folder holds `features/` and `k8s/`.
-pub(crate) fn is_checkout(folder: &Path) -> bool {
-    ["features", "k8s"].iter().all(|part| folder.join(part).join(BuiltIn::ALL[0].name).is_dir())
+/// What makes a folder a checkout.
+pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
+
+/// Whether the current folder has the sources of this package. A team's repository may have `features/` and `k8s/` too.
+pub(crate) fn is_checkout() -> bool {
+    CHECKOUT.iter().all(|name| Path::new(name).exists()) && fs::read_to_string("Cargo.toml").is_ok_and(|text| is_own_package(&text))
+}
+
+fn is_own_package(cargo_toml: &str) -> bool {
+    let package = cargo_toml.lines().skip_while(|line| *line != "[package]").skip(1);
+    package.take_while(|line| !line.starts_with('[')).any(|line| line == concat!("name = \"", env!("CARGO_PKG_NAME"), "\""))
 }
 
 /// Names in `known` that the user may have meant, the nearest first.
@@ -50,6 +58,14 @@ pub(crate) fn near<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> 
 mod tests {
     use super::*;
     use rstest::rstest;
+
+    #[rstest]
+    #[case(include_str!("../../Cargo.toml"), true)]
+    #[case("[package]\nname = \"shop\"\n\n[[test]]\nname = \"redis-conformance\"\n", false)]
+    #[case("[workspace]\n", false)]
+    fn only_this_package_is_a_checkout(#[case] cargo_toml: &str, #[case] expected: bool) {
+        assert_eq!(is_own_package(cargo_toml), expected);
+    }
 
     #[rstest]
     #[case("agentsmth", &["agentsmith"])]

@@ -11,7 +11,15 @@ use child::TargetRun;
 use libtest_mimic::{Completion, Trial};
 use outcome::TestOutcome;
 pub(super) use plan::{Plan, TestFlags};
-use std::{collections::BTreeMap, env, ffi::OsString, path::Path, process::ExitCode, sync::mpsc, thread};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    ffi::OsString,
+    path::Path,
+    process::ExitCode,
+    sync::mpsc,
+    thread,
+};
 
 /// Started under this name, a test program is the command-line program.
 const PROGRAM: &str = "redis-conformance";
@@ -56,6 +64,8 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
     let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else { return Ok(Exit::Usage.into()) };
     let what = verify.check(parsed)?;
     let cases = verify.planned_cases(parsed)?;
+    let remarks: BTreeSet<String> = cases.iter().filter(|_| !options.list).flat_map(|case| case.subject.remarks()).collect();
+    remarks.iter().for_each(|remark| print_error(&format!("note: {remark}")));
     let targets = if has_flag("--target") { vec![what.place.target.as_str()] } else { target::of_cargo_test() };
     if targets.is_empty() {
         return Err(Problem::usage("pods need Linux; enable the feature docker or kind of redis-conformance"));
