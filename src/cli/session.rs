@@ -1,7 +1,9 @@
 //! A run within the node: evidence, progress and signals around the executor.
 
 use super::{
-    Problem, panics,
+    Problem,
+    output::print_error,
+    panics,
     progress::{cancelled_by_signals, send},
     target,
     what::What,
@@ -57,7 +59,8 @@ impl Session {
         let provider = target::provider(&what.place, config, keep, events.clone())?;
         let clock = Clock::start();
         let id = run_id(clock.began(), std::process::id());
-        let store = Store::open(&what.evidence, &id, clock).map_err(anyhow::Error::from)?;
+        let store = Store::open(&what.evidence_root()?, &id, clock).map_err(anyhow::Error::from)?;
+        store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
         panics::keep_in(store.folder().to_path_buf());
         let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
         let progress = show(&runtime, receiver)?;

@@ -1,20 +1,17 @@
 //! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests, guarantees, target, and where evidence goes.
 
-use super::{charts::ChartFlags, target::Place};
+use super::{charts::ChartFlags, output::print_error, target::Place};
 use crate::{
     built_in::{self, BuiltIn, GenericMutants},
     case::OldManifests,
     config::Config,
+    evidence::replacement_for,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
-    selection::Selection,
+    selection::{Selection, home::is_checkout},
+    targets::image::cache,
 };
 use clap::Args;
-use std::{
-    collections::BTreeMap,
-    convert::Infallible,
-    path::{Path, PathBuf},
-    thread::available_parallelism,
-};
+use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism};
 
 /// The default of `--evidence`.
 const EVIDENCE: &str = ".redis-conformance/evidence";
@@ -52,7 +49,7 @@ pub(super) struct What {
     jobs: Option<u16>,
 
     /// Folder for the logs and other evidence of each run.
-    #[arg(long, value_name = "DIR", default_value = EVIDENCE)]
+    #[arg(long, value_name = "DIR", default_value = EVIDENCE, overrides_with = "evidence")]
     pub(super) evidence: PathBuf,
 
     #[arg(skip)]
@@ -90,13 +87,21 @@ impl What {
             return self.clone();
         }
         let systems = built_in::names().map(ToOwned::to_owned);
-        let generic = BuiltIn::ALL.iter().filter(|system| system.generic_mutants != GenericMutants::None);
-        let generic = generic.map(BuiltIn::generic_manifests).filter(|path| Path::new(path).is_dir());
+        let generic = BuiltIn::ALL.iter().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout());
+        let generic = generic.map(BuiltIn::generic_manifests);
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }
 
     pub(super) fn with_names(&self, names: Vec<String>) -> Self {
         Self { names, ..self.clone() }
+    }
+
+    /// The folder of `--evidence`, or another one with a warning if it holds evidence of another user and cannot be written.
+    pub(super) fn evidence_root(&self) -> anyhow::Result<PathBuf> {
+        let spare = cache().ok().map(|images| images.with_file_name("evidence"));
+        let Some(root) = replacement_for(&self.evidence, spare)? else { return Ok(self.evidence.clone()) };
+        print_error(&format!("warning: {} belongs to another user; evidence goes to {}", self.evidence.display(), root.display()));
+        Ok(root)
     }
 
     pub(super) fn jobs(&self) -> usize {

@@ -17,6 +17,7 @@ pub use folder::Evidence;
 pub use recorded::Recorded;
 pub use slug::slug;
 use std::{io, path::PathBuf};
+pub(crate) use store::replacement_for;
 pub use store::{Store, free_mebibytes};
 
 /// Evidence cannot be kept.

@@ -30,6 +30,7 @@ pub struct Store {
     folder: PathBuf,
     clock: Clock,
     redactor: Redactor,
+    warnings: Vec<String>,
     /// Held as long as the run lives, so that another run does not remove its folder.
     _lock: File,
 }
@@ -48,6 +49,22 @@ fn wide(number: impl Into<u64>) -> u64 {
     number.into()
 }
 
+/// Another folder for evidence, if another user has made `root` and this one cannot write there: `spare`, or else a temporary one.
+pub(crate) fn replacement_for(root: &Path, spare: Option<PathBuf>) -> Result<Option<PathBuf>, EvidenceError> {
+    let try_writing = |folder: &Path| fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
+    let is_of_a_run =
+        root.join(LATEST).is_symlink() || root.ancestors().any(|folder| folder.ends_with(".redis-conformance") && folder.exists());
+    if !is_of_a_run || !try_writing(root).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+        return Ok(None);
+    }
+    if let Some(spare) = spare.filter(|spare| try_writing(spare).is_ok()) {
+        return Ok(Some(spare));
+    }
+    // Within a run, `TMPDIR` is a folder that is removed at its end.
+    let temporary = tempfile::Builder::new().prefix("redis-conformance-evidence-").tempdir_in("/tmp");
+    Ok(Some(temporary.map_err(|cause| EvidenceError::Unwritable { path: root.into(), cause })?.keep()))
+}
+
 impl Store {
     /// Makes the run's folder below `root`, tries whether it can be written, and removes the oldest runs there.
     ///
@@ -61,18 +78,24 @@ impl Store {
         if free < NEEDED {
             return Err(EvidenceError::Full { path: folder, free, needed: NEEDED });
         }
-        // It keeps evidence out of git, and is held while a run begins: another one would take the new folder for a finished run.
-        let mut ignore = File::options().create(true).append(true).open(root.join(".gitignore")).map_err(unwritable)?;
-        ignore.lock().map_err(unwritable)?;
-        if ignore.metadata().map_err(unwritable)?.len() == 0 {
-            ignore.write_all(b"*\n").map_err(unwritable)?;
+        // Held while a run begins: another one would take the new folder for a finished run. Any user can lock a folder.
+        let beginning = File::open(root).map_err(unwritable)?;
+        beginning.lock().map_err(unwritable)?;
+        if !root.join(".gitignore").exists() {
+            fs::write(root.join(".gitignore"), "*\n").map_err(unwritable)?;
         }
         let mut lock = File::create(folder.join(LOCK)).map_err(unwritable)?;
         lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
         lock.try_lock().map_err(|error| unwritable(error.into()))?;
-        prune(root, run_id).map_err(unwritable)?;
-        point_to(root, run_id).map_err(unwritable)?;
-        Ok(Self { folder: fs::canonicalize(&folder).map_err(unwritable)?, clock, redactor: Redactor::default(), _lock: lock })
+        let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
+        let stale = point_to(root, run_id).err();
+        warnings.extend(stale.map(|error| format!("{} does not lead to this run: {error}; remove it", root.join(LATEST).display())));
+        Ok(Self { folder: fs::canonicalize(&folder).map_err(unwritable)?, clock, redactor: Redactor::default(), warnings, _lock: lock })
+    }
+
+    /// What could not be done about earlier runs, such as those of another user.
+    pub(crate) fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// The run's folder.
@@ -120,7 +143,9 @@ impl Store {
 }
 
 /// Removes the oldest finished runs; a run that lives holds its lock, a folder without a lock file is not ours.
-fn prune(root: &Path, present: &str) -> io::Result<()> {
+///
+/// Returns a warning for the oldest one that stays.
+fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
     let mut finished: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
@@ -134,14 +159,16 @@ fn prune(root: &Path, present: &str) -> io::Result<()> {
     }
     finished.sort();
     let surplus = finished.len().saturating_sub(KEPT);
+    let mut warning = None;
     for path in &finished[..surplus] {
-        match fs::remove_dir_all(path) {
-            // Another run removed it at the same time.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => result?,
+        // Another run may have removed it at the same time.
+        if let Err(error) = fs::remove_dir_all(path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            warning.get_or_insert_with(|| format!("the old run {} cannot be removed: {error}; remove it as its owner", path.display()));
         }
     }
-    Ok(())
+    Ok(warning)
 }
 
 /// Lets `latest` point to the run, in one step.
@@ -235,6 +262,72 @@ mod tests {
                         Store::open(root, &format!("20250101-000000-{thread}{number:03}"), Clock::start()).expect("opens");
                     }
                 });
+            }
+        });
+    }
+
+    /// Runs a test in a new folder, on a thread that permissions apply to even under root.
+    #[cfg(target_os = "linux")]
+    fn as_ordinary_user(test: impl FnOnce(&Path) + Send) {
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                nix::unistd::setfsuid(65534.into());
+                let folder = tempfile::tempdir().expect("a temporary folder");
+                test(folder.path());
+                let restored = std::process::Command::new("chmod").args(["-R", "u+rwx"]).arg(folder.path()).status();
+                assert!(restored.expect("chmod starts").success());
+            });
+        });
+    }
+
+    /// Makes it as read-only as what another user owns.
+    #[cfg(target_os = "linux")]
+    fn give_away(path: &Path) {
+        fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o555)).expect("changed");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn what_another_user_left_in_the_folder_gives_warnings() {
+        as_ordinary_user(|root| {
+            let open = |number: usize| Store::open(root, &format!("{number:02}"), Clock::start()).expect("opens");
+            drop(open(0));
+            ["00/.run", "00", ".gitignore"].iter().for_each(|name| give_away(&root.join(name)));
+            // It can be replaced as little as another user's link in a sticky folder.
+            fs::remove_file(root.join(LATEST)).and_then(|()| fs::create_dir(root.join(LATEST))).expect("replaced");
+            (1..=KEPT + 1).for_each(|number| drop(open(number)));
+            let warnings = open(KEPT + 2).warnings().join("\n");
+            assert!(warnings.contains("00 cannot be removed") && warnings.contains("latest does not lead to this run"), "{warnings}");
+            assert!(!root.join("01").exists(), "the user's own runs are still removed");
+        });
+    }
+
+    #[rstest::rstest]
+    #[case::the_default(".redis-conformance/evidence", ".redis-conformance/evidence")]
+    #[case::the_folder_above(".redis-conformance", ".redis-conformance/evidence")]
+    #[case::a_named_one("out", "out")]
+    #[cfg(target_os = "linux")]
+    fn the_folder_of_another_user_is_replaced(#[case] made: &str, #[case] wanted: &str) {
+        as_ordinary_user(|top| {
+            let replacement = |spare: &Path| replacement_for(&top.join(wanted), Some(spare.into())).expect("a folder");
+            drop(Store::open(&top.join(made), "r", Clock::start()).expect("opens"));
+            give_away(&top.join(made));
+            assert_eq!(replacement(&top.join("cache")), Some(top.join("cache")));
+            give_away(&top.join("cache"));
+            let temporary = replacement(&top.join("cache")).expect("a replacement");
+            assert!(!temporary.starts_with(top) && fs::remove_dir(temporary).is_ok());
+        });
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_writable_folder_and_one_that_no_run_made_are_not_replaced() {
+        as_ordinary_user(|top| {
+            let own = top.join(".redis-conformance/evidence");
+            drop(Store::open(&own, "r", Clock::start()).expect("opens"));
+            give_away(top);
+            for root in [own, top.join("out")] {
+                assert_eq!(replacement_for(&root, None).expect("an answer"), None);
             }
         });
     }
