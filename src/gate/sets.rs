@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     manifest::{
-        compose,
+        SECOND_DOCUMENT, compose,
         inventory::{Candidate, Kind, is_example},
         normal,
     },
@@ -69,6 +69,11 @@ pub(super) async fn sets(
         changes.undecided.extend(unseen(set, &sets, &sides, &diff));
     }
     unread::report(&sides, &diff, &read, changes);
+    // These say what a run would leave out or read differently, so they also count if nothing runs.
+    for rendered in sides[1].rendered.values().flatten() {
+        let of_values = rendered.set.remarks.iter().filter(|(_, words)| words == SECOND_DOCUMENT);
+        changes.remarks.extend(of_values.map(|(place, words)| format!("{place}: {words}")).chain(rendered.subject.remarks()));
+    }
     changes.undecided.sort();
     changes.undecided.dedup();
     let sets = without_copies(sets);

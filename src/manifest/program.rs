@@ -43,14 +43,14 @@ pub(super) async fn run_with(
     };
     let output = output.map_err(|cause| ManifestError::Unreadable { path: program.to_owned(), cause })?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    if !output.status.success() {
-        // `helm repo update` prints its reason on standard output.
-        let printed = String::from_utf8_lossy(&output.stdout);
-        let reason = printed.lines().skip_while(|line| !line.starts_with("...Unable to get an update")).nth(1);
+    // `helm repo update` prints its reason on standard output, and Helm 3 then exits with 0.
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let reason = printed.lines().skip_while(|line| !line.starts_with("...Unable to get an update")).nth(1);
+    if !output.status.success() || reason.is_some() {
         return Ok(Err(words_of(reason.unwrap_or(&errors))));
     }
     let warnings = errors.lines().map(|line| line.trim_start_matches("# ").trim().to_owned()).filter(|line| !line.is_empty()).collect();
-    Ok(Ok(Output { text: String::from_utf8_lossy(&output.stdout).into_owned(), warnings }))
+    Ok(Ok(Output { text: printed.into_owned(), warnings }))
 }
 
 /// The program's own words, without what the logger of kubectl puts around them.

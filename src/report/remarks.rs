@@ -1,10 +1,20 @@
 //! Chooses the remarks that a short report shows.
 
 use super::{listed::SAME, style::plural};
+use crate::manifest::SECOND_DOCUMENT;
 
 /// A remark with one of these says that what ran is not all that the manifests name.
-const SUBSTITUTES: [&str; 7] =
-    [" and renders none", " in its place", " in the place of ", " in no file", "stand-in", " ran with 1 of its ", SAME];
+const SUBSTITUTES: [&str; 9] = [
+    " and renders none",
+    " in its place",
+    " in the place of ",
+    " in no file",
+    "stand-in",
+    " ran with 1 of its ",
+    "Docker was skipped",
+    SAME,
+    SECOND_DOCUMENT,
+];
 const MOST: usize = 8;
 
 /// The remarks that are shown, and a line that counts the others.

@@ -4,8 +4,7 @@ use rstest::rstest;
 use serde_json::Value;
 use std::{
     env,
-    fs::{self, File, Permissions},
-    os::unix::fs::PermissionsExt as _,
+    fs::{self, File},
     path::{Path, PathBuf},
     process::{Command, Output},
     sync::LazyLock,
@@ -170,36 +169,26 @@ fn manifests_come_by_standard_input_as_well() {
     assert_eq!(output.status.code(), Some(0), "{}{}", text(&output.stdout), text(&output.stderr));
 }
 
-/// Stands for helm: it prints the chart's manifests if it is given the values.
-const HELM: &str = "#!/bin/sh
-test \"$1 $2 $4\" = 'template bus --values' && grep -q right \"$5\" || { echo 'Error: wrong arguments' >&2; exit 1; }
-printf -- '---\\n# Source: bus/templates/all.yaml\\n'
-cat \"$3/all.rendered\"
-";
-
 #[test]
 fn a_chart_is_rendered_by_helm_with_the_given_values() {
     let rendered =
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json")).expect("a file");
-    let chart =
-        folder(&[("Chart.yaml", "apiVersion: v2\nname: bus\nversion: 0.1.0\n"), ("all.rendered", &rendered), ("my-values", "right: 1\n")]);
+    let values = serde_json::json!({ "all": rendered }).to_string();
+    let chart = folder(&[("Chart.yaml", "apiVersion: v2\nname: bus\nversion: 0.1.0\n"), ("my-values", &values)]);
     fs::create_dir(chart.path().join("templates")).expect("a folder");
     fs::write(chart.path().join("templates/all.yaml"), "{{ .Values.all }}\n").expect("written");
-    let programs = folder(&[("helm", HELM)]);
-    fs::set_permissions(programs.path().join("helm"), Permissions::from_mode(0o755)).expect("executable");
     let (path, evidence) = (chart.path().display().to_string(), folder(&[]));
-    let folders: Vec<PathBuf> =
-        env::split_paths(&env::var_os("PATH").expect("a PATH")).filter(|folder| !folder.join("helm").exists()).collect();
+    let folders: Vec<PathBuf> = env::split_paths(&env::var_os("PATH").expect("a PATH")).collect();
     let run = |folders: &[PathBuf]| {
         let values = chart.path().join("my-values").display().to_string();
         let arguments = ["agentsmith", "--manifests", &path, "--guarantee", "BUS-2", "--values", &values];
         command(evidence.path(), &arguments).env("PATH", env::join_paths(folders).expect("a PATH")).output().expect("the program")
     };
-    let without = run(&folders);
+    let without = run(&folders.iter().filter(|folder| !folder.join("helm").exists()).cloned().collect::<Vec<_>>());
     assert_eq!(without.status.code(), Some(3));
     let told = text(&without.stderr);
     assert!(told.contains("templates/all.yaml:1:1: a template of the Helm chart") && told.contains("install it"), "{told}");
-    let with = run(&[vec![programs.path().to_owned()], folders].concat());
+    let with = run(&folders);
     assert_eq!(with.status.code(), Some(0), "{}{}", text(&with.stdout), text(&with.stderr));
 }
 

@@ -225,7 +225,19 @@ impl Chart {
         let below = self
             .named_subcharts()
             .flat_map(|(name, chart)| chart.defaults().into_iter().map(move |(prefix, values)| (format!("/{name}{prefix}"), values)));
-        below.chain(self.values(Path::new("values.yaml")).ok().map(|values| (String::new(), values))).collect()
+        below.chain(self.own_defaults().into_iter().map(|values| (String::new(), values))).collect()
+    }
+
+    /// The documents of `values.yaml`. Helm reports an invalid one.
+    fn own_defaults(&self) -> Vec<Object> {
+        self.file(Path::new("values.yaml")).and_then(|(place, text)| values::documents(&text, &place).ok()).unwrap_or_default()
+    }
+
+    /// Where the second document of its `values.yaml`, or of a subchart's, begins.
+    pub(super) fn second_documents(&self) -> Vec<Place> {
+        let has_separator = self.files.get(Path::new("values.yaml")).is_some_and(|content| has_separator(content));
+        let own = has_separator.then(|| self.own_defaults().into_iter().nth(1)).flatten();
+        self.subcharts.iter().flat_map(Self::second_documents).chain(own.map(|document| document.place)).collect()
     }
 
     /// Whether the default of a value is a boolean. Templates take any text for true.
@@ -292,8 +304,15 @@ fn absolute(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn rewritten(name: &Path, content: &[u8], revision: Revision<'_>) -> Option<String> {
-    let may_be_template = name.starts_with("templates") || name == Path::new("values.yaml");
-    revision.rewrite(str::from_utf8(content).ok().filter(|_| may_be_template)?)
+    let is_values = name == Path::new("values.yaml");
+    let text = str::from_utf8(content).ok().filter(|_| is_values || name.starts_with("templates"))?;
+    let merged = (is_values && has_separator(content)).then(|| values::merged(&values::documents(text, &Place::default()).ok()?)).flatten();
+    revision.rewrite(merged.as_deref().unwrap_or(text)).or(merged)
+}
+
+/// Whether YAML may have several documents. It saves parsing a large file.
+fn has_separator(content: &[u8]) -> bool {
+    content.windows(4).any(|bytes| bytes == b"\n---")
 }
 
 fn write(file: &Path, content: &[u8]) -> io::Result<()> {

@@ -21,8 +21,10 @@ pub(super) struct Prepared {
     name: String,
     namespace: Option<String>,
     pub(super) values: Vec<Object>,
-    /// The same as texts, because Helm decides which documents of a file count.
+    /// The same as texts for Helm, one for each file.
     texts: Vec<String>,
+    /// Where the second document of a values file begins.
+    second_documents: Vec<Place>,
     pub(super) set: Vec<Set>,
     is_templated: bool,
     keeps_secrets: bool,
@@ -34,11 +36,15 @@ const RANDOM: [&str; 3] = ["rand", "uuidv4", "shuffle"];
 /// What else may differ between an installation and an upgrade.
 const OF_REVISION: [&str; 6] = ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
 
+/// The remark on a values file with several documents.
+pub(crate) const SECOND_DOCUMENT: &str =
+    "Helm 3 ignores the values from here on, so it would deploy something else than was tested; merge the documents of this file into one";
+
 impl Prepared {
     pub(super) async fn of(release: &Release) -> Result<Self, String> {
         let (mut chart, options) = (Chart::load(&release.source).await?, ChartOptions::current());
         let given: Vec<Values> = options.values.into_iter().map(Values::File).collect();
-        let (mut values, mut texts) = (Vec::new(), Vec::new());
+        let (mut values, mut texts, mut second_documents) = (Vec::new(), Vec::new(), Vec::new());
         for source in release.values.iter().chain(&given) {
             let (place, text) = match source {
                 Values::File(file) => (Place::of_file(files::normal(file)), files::read_text(file).map_err(|error| error.to_string())?),
@@ -50,12 +56,14 @@ impl Prepared {
                 }
             };
             let documents = values::documents(&text, &place)?;
+            texts.push(values::merged(&documents).unwrap_or(text));
+            second_documents.extend(documents.get(1).map(|document| document.place.clone()));
             values.extend(if documents.is_empty() { vec![Object::made(Value::Null, place)] } else { documents });
-            texts.push(text);
         }
         if release.replaces_defaults {
             chart.drop_defaults();
         }
+        second_documents.extend(chart.second_documents());
         values.iter().try_for_each(|values| values::check(values, |at| chart.has_switch(at)))?;
         let set = release.set.iter().cloned().chain(options.set.iter().flat_map(|argument| Set::of_argument(argument))).collect();
         let name = release.name.clone().unwrap_or_else(|| chart.name().to_owned());
@@ -68,6 +76,7 @@ impl Prepared {
             namespace: release.namespace.clone(),
             values,
             texts,
+            second_documents,
             set,
             is_templated: release.is_templated,
             keeps_secrets: release.keeps_secrets,
@@ -77,7 +86,9 @@ impl Prepared {
 
     /// The objects in the order of an installation, placed in their templates.
     pub(super) async fn install(&self) -> Result<ManifestSet, String> {
-        self.render(Revision::Install).await
+        let mut set = self.render(Revision::Install).await?;
+        self.second_documents.iter().for_each(|place| set.remark(place.clone(), SECOND_DOCUMENT));
+        Ok(set)
     }
 
     /// The objects of an upgrade over the `live` ones; `None` if the chart cannot tell it from an installation.
@@ -152,7 +163,9 @@ impl Prepared {
 
     /// Helm's error without the secrets among the values.
     fn refusal(&self, words: &str) -> String {
-        let words = Quoted::by_documents(self.all_values().iter()).redacted(words);
+        let quoted = Quoted::by_documents(self.all_values().iter());
+        self.set.iter().for_each(|set| set.teach_secrets(&quoted.redactor));
+        let words = quoted.redacted(words);
         let is_about_values = words.contains("execution error") || words.contains("schema");
         let remedy = if is_about_values { "; correct your values, or add some with --values or --set" } else { "" };
         format!("Helm cannot render the chart {}: {words}{remedy}", self.chart.name())

@@ -66,10 +66,9 @@ pub(super) struct Set {
 }
 
 impl Set {
-    /// One for each key of an argument of `--set`.
-    pub(super) fn of_argument(argument: &str) -> Vec<Self> {
-        let parts = if argument.contains(['{', '\\']) { vec![argument] } else { argument.split(',').collect() };
-        parts.into_iter().map(|text| Self { text: text.into(), is_string: false, place: None }).collect()
+    /// Its key and its value.
+    pub(super) fn pair(&self) -> (&str, &str) {
+        self.text.split_once('=').unwrap_or((&self.text, ""))
     }
 
     /// From an entry with `name` and `value`.
@@ -83,7 +82,7 @@ impl Set {
 
     /// The same as a document. List indices stay part of their key.
     pub(super) fn document(&self) -> Object {
-        let (key, text) = self.text.split_once('=').unwrap_or((&self.text, ""));
+        let (key, text) = self.pair();
         let typed = serde_json::from_str::<Value>(text).ok().filter(|value| !self.is_string && (value.is_boolean() || value.is_number()));
         let mut json = Value::Null;
         pointer::set(&mut json, &key.split('.').fold(String::new(), |at, key| pointer::join(&at, key)), typed.unwrap_or(text.into()));
@@ -119,6 +118,23 @@ pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String
         (place.line, place.column) = (place.line + above.line, 0);
     }
     Ok(documents)
+}
+
+/// Several documents as one, merged as Helm 4 does it. Helm 3 would read only the first.
+pub(super) fn merged(documents: &[Object]) -> Option<String> {
+    fn merge(lower: &mut Value, upper: &Value) {
+        match (lower, upper) {
+            (Value::Object(lower), Value::Object(upper)) => {
+                upper.iter().for_each(|(key, value)| merge(lower.entry(key).or_insert(Value::Null), value));
+            }
+            (lower, _) => lower.clone_from(upper),
+        }
+    }
+    (documents.len() > 1 && documents.iter().all(|document| document.json.is_object())).then(|| {
+        let mut all = Value::Null;
+        documents.iter().for_each(|document| merge(&mut all, &document.json));
+        all.to_string()
+    })
 }
 
 pub(super) fn read(file: &Path) -> Result<Object, String> {
@@ -162,6 +178,13 @@ pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn later_documents_override_values_and_lists_and_add_to_maps() {
+        let text = "a: {b: 1, c: [1, 2], d: 1}\ne: 1\n---\n---\na: {c: [3], d: null}\ne: {f: {}}\n";
+        let all = merged(&documents(text, &Place::default()).unwrap()).unwrap();
+        assert_eq!(all.parse::<Value>().unwrap(), serde_json::json!({"a": {"b": 1, "c": [3], "d": null}, "e": {"f": {}}}));
+    }
 
     proptest! {
         #![proptest_config(crate::seeded(256))]

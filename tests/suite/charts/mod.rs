@@ -2,6 +2,7 @@
 
 mod gate;
 mod server;
+mod values;
 mod verify;
 
 use serde_json::Value;
