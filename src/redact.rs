@@ -3,7 +3,7 @@
 mod forms;
 #[cfg(test)]
 pub(crate) mod made_up;
-mod names;
+pub(crate) mod names;
 mod ordinary;
 mod passwords;
 mod quoted;
@@ -24,6 +24,7 @@ use std::{
     ops::Range,
     sync::{Arc, OnceLock, PoisonError, RwLock},
 };
+pub(crate) use value::{is_switch, looks_random};
 
 /// What stands where a secret stood.
 pub const REDACTED: &str = "[redacted]";
@@ -117,6 +118,12 @@ impl Redactor {
         written.ordinary.learn_from(&known.ordinary, written.secrets.union(&written.pieces));
         let bytes = text.as_bytes();
         String::from_utf8_lossy(&hidden(bytes, [known.spans(bytes), written.spans(bytes)].concat())).into_owned()
+    }
+
+    /// Whether a text is a secret or has one in it. An ordinary word counts too.
+    pub(crate) fn finds(&self, text: &str) -> bool {
+        let is_known = self.known.read().unwrap_or_else(PoisonError::into_inner).secrets.contains(text.as_bytes());
+        is_known || self.source(text) != text
     }
 
     /// Text without secrets.

@@ -4,7 +4,15 @@ use super::{
     Clock, EvidenceError,
     writer::{self, Message},
 };
-use crate::{manifest::ManifestSet, redact::Redactor, time::rfc3339, verdict::ScenarioResult};
+use crate::{
+    manifest::ManifestSet,
+    redact::{
+        Redactor,
+        names::{ANY, mentions},
+    },
+    time::rfc3339,
+    verdict::ScenarioResult,
+};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
@@ -95,7 +103,7 @@ impl Evidence {
     /// Learns the credential in an HTTP header.
     pub(crate) fn secrets_of_header(&self, name: &str, value: &str) {
         self.secrets_of(&serde_json::json!({ name: value }));
-        if ["auth", "key", "token", "secret", "cookie"].iter().any(|word| name.to_lowercase().contains(word)) {
+        if mentions(name, ANY) {
             // `Bearer` is not a part of it.
             value.split(';').filter_map(|part| part.split_whitespace().next_back()).for_each(|credential| self.secret(credential));
         }

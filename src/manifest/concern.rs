@@ -6,6 +6,7 @@ use super::{
     untested::is_of_an_operator,
     yaml,
 };
+use crate::redact::names::{CREDENTIALS, holds};
 use serde_json::Value;
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -38,11 +39,9 @@ pub(super) fn may_declare(text: &str) -> bool {
         .any(|group| text.contains(group))
 }
 
+/// Whether any value will do for a variable or option, as long as all its readers get the same.
 pub(super) fn is_password(name: &str) -> bool {
-    let name = name.to_lowercase();
-    let is_one =
-        ["pass", "secret", "token"].iter().any(|word| name.contains(word)) || ["auth", "pw", "pwd"].iter().any(|end| name.ends_with(end));
-    is_one && !["allow", "file", "dir", "path"].iter().any(|word| name.contains(word))
+    holds(name, CREDENTIALS)
 }
 
 pub(super) fn is_of_tools(name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Makes the words of kustomize and helm fit to be shown: objects that they quote are named, and no secret stays in them.
 
 use super::{Object, Place, files, json::list, kustomization::Kustomization, yaml};
-use crate::redact::Redactor;
+use crate::redact::{Redactor, names};
 use serde_json::{Deserializer, Value};
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -11,7 +11,7 @@ const MOST: usize = 64 << 10;
 /// What is known of the files that another program speaks of.
 #[derive(Default)]
 pub(super) struct Quoted {
-    redactor: Redactor,
+    pub(super) redactor: Redactor,
     /// Kind and name of each object, with the place that defines it.
     defined: Vec<(String, String, Place)>,
 }
@@ -52,16 +52,8 @@ impl Quoted {
     }
 
     fn learn_values(&self, value: &Value, is_secret: bool) {
-        const SECRETS: [&str; 5] = ["pass", "secret", "token", "credential", "key"];
         match value {
-            Value::Object(fields) => {
-                for (name, value) in fields {
-                    let name = name.to_lowercase();
-                    // `existingSecret` and `secretName` only name a Secret.
-                    let names_one = name.starts_with("existing") || name.ends_with("name");
-                    self.learn_values(value, !names_one && (is_secret || SECRETS.iter().any(|word| name.contains(word))));
-                }
-            }
+            Value::Object(fields) => fields.iter().for_each(|(name, value)| self.learn_values(value, names::may_hold(name, is_secret))),
             Value::Array(items) => items.iter().for_each(|item| self.learn_values(item, is_secret)),
             Value::String(text) if is_secret => self.redactor.secret(text.as_bytes()),
             _ => {}

@@ -1,4 +1,39 @@
-//! Decides from the name of a variable, field or option whether its value is a password.
+//! Decides from the name of a variable, field or option whether its value is a secret. No other module lists such words.
+
+use Kind::{Auth, Key, Password, Secret, Token};
+
+/// What a word in a name stands for. Callers choose the kinds that their question is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Password,
+    /// A password, or the settings of a login: `REDIS_AUTH`, `tls-auth-clients`.
+    Auth,
+    Secret,
+    Token,
+    /// Often no secret: `CACHE_KEY`.
+    Key,
+}
+
+pub(crate) const ANY: &[Kind] = &[Password, Auth, Secret, Token, Key];
+/// The kinds that a client logs in with.
+pub(crate) const CREDENTIALS: &[Kind] = &[Password, Auth, Secret, Token];
+
+/// The usual words of each kind, and the rarer ones. Each also counts at the end of a longer word: `PGPASSWORD`.
+const WORDS: [(Kind, &[&str], &[&str]); 5] = [
+    (
+        Password,
+        &["password", "passwd", "pass", "pwd"],
+        &["passwords", "passphrase", "passcode", "pw", "psw", "pswd", "masterauth", "primaryauth"],
+    ),
+    (Auth, &["auth"], &["credential", "credentials", "creds", "authorization"]),
+    (Secret, &["secret"], &[]),
+    (Token, &["token"], &[]),
+    (Key, &["key"], &["salt", "cookie"]),
+];
+/// Words that only end like one of them.
+const LOOKALIKES: &str = "askpass bypass compass noauth nopass oauth oldpwd valkey";
+/// Parts that mention a secret anywhere in a word: `passwordfile`.
+const PARTS: [(Kind, &str); 4] = [(Password, "passw"), (Auth, "authenticat"), (Auth, "oauth"), (Secret, "secret")];
 
 /// How strongly the context says that a value is a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,8 +46,8 @@ pub(super) enum Confidence {
     Strong,
 }
 
-/// Every name of a password has one of these. Most names have none.
-const STEMS: [&str; 9] = ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt"];
+/// Each of [`WORDS`] has one of these. Most names have none.
+pub(super) const STEMS: [&str; 10] = ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt", "cookie"];
 /// Endings of names that describe a password and do not hold one: `PASSWORD_FILE`.
 const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir domain enabled encoder encryption endpoint env expiry field file \
     files header host id issuer length method mode name names namespace path policy port prefix provider ref required seconds server service \
@@ -24,6 +59,53 @@ const KEYS: &str = "access account api app auth encryption license private secre
 
 pub(super) fn is_listed(list: &str, word: &str) -> bool {
     list.contains(word) && list.split_ascii_whitespace().any(|listed| listed == word)
+}
+
+fn kind(word: &str) -> Option<Kind> {
+    let found = WORDS.iter().find(|(_, usual, rare)| usual.iter().chain(*rare).any(|end| word.ends_with(end)));
+    found.filter(|_| !is_listed(LOOKALIKES, word)).map(|(kind, ..)| *kind)
+}
+
+/// The usual words of these kinds, in lower case.
+pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
+    WORDS.iter().filter(|(kind, ..)| kinds.contains(kind)).flat_map(|(_, usual, _)| *usual).copied().collect()
+}
+
+/// Whether a name or a line is about a secret of these kinds. It need not hold one: `PASSWORD_FILE`.
+pub(crate) fn mentions(text: &str, kinds: &[Kind]) -> bool {
+    words(text).iter().any(|word| {
+        let by_part = PARTS.iter().filter(|(_, part)| word.contains(part)).map(|(kind, _)| *kind);
+        kind(word).or_else(|| kind(word.strip_suffix('s')?)).into_iter().chain(by_part).any(|kind| kinds.contains(&kind))
+    })
+}
+
+/// Whether the value of a variable or option is a secret of these kinds.
+pub(crate) fn holds(name: &str, kinds: &[Kind]) -> bool {
+    match confidence(name) {
+        Confidence::None => false,
+        Confidence::Weak => kinds.iter().any(|kind| *kind != Auth && mentions(name, &[*kind])),
+        Confidence::Strong => mentions(name, kinds),
+    }
+}
+
+/// Whether any text below a field of Helm values may be a secret. `is_within` is the answer for the field above.
+pub(crate) fn may_hold(field: &str, is_within: bool) -> bool {
+    let field_in_lower_case = field.to_ascii_lowercase();
+    // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a login.
+    let names_one = field_in_lower_case.starts_with("existing") || field_in_lower_case.ends_with("name");
+    !names_one && (is_within || field != "auth" && mentions(field, ANY))
+}
+
+/// Whether a field only resembles the name of a secret, which is enough to hide its value: `passhash`, `existingPassword`.
+pub(crate) fn resembles(field: &str) -> bool {
+    let lower = field.to_ascii_lowercase();
+    let names_one = describes(field) || lower.starts_with("existing") && !mentions(field, &[Password]);
+    !names_one && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
+}
+
+/// Whether the last word of a name says that its value is something else than a secret: `clusterName`.
+pub(crate) fn describes(name: &str) -> bool {
+    words(name).last().is_some_and(|last| is_listed(DESCRIPTIONS, last))
 }
 
 /// What a name says about its value.
@@ -39,19 +121,10 @@ pub(super) fn confidence(name: &str) -> Confidence {
         plural.pop();
     }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
-    let is_password = |word: &String| {
-        is_listed("pw psw pswd masterauth primaryauth", word)
-            || !is_listed("askpass bypass compass nopass oldpwd", word)
-                && ["password", "passwords", "passwd", "passphrase", "pass", "pwd"].iter().any(|end| word.ends_with(end))
-    };
-    let is_credential = |word: &String| {
-        is_listed("auth credential credentials creds authorization", word) || word.ends_with("secret") || word.ends_with("token")
-    };
+    let is_password = |word: &String| kind(word) == Some(Password);
+    let is_credential = |word: &String| matches!(kind(word), Some(Auth | Secret | Token));
     let is_key = words.concat().strip_suffix("key").is_some_and(|rest| KEYS.split(' ').any(|kind| rest.ends_with(kind)));
-    if !words.iter().any(|word| is_password(word) || is_credential(word) || word.ends_with("key") || word == "salt")
-        || is_listed("key proxy_pass", name)
-        || is_listed(SWITCHES, first)
-    {
+    if words.iter().all(|word| kind(word).is_none()) || is_listed("key proxy_pass", name) || is_listed(SWITCHES, first) {
         Confidence::None
     } else if is_listed(DESCRIPTIONS, last) {
         // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold either.
@@ -80,6 +153,29 @@ fn words(name: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::{Confidence::*, *};
+    use rstest::rstest;
+
+    #[test]
+    fn every_word_has_a_stem() {
+        for word in WORDS.iter().flat_map(|(_, usual, rare)| usual.iter().chain(*rare)) {
+            assert!(STEMS.iter().any(|stem| word.contains(stem)), "{word}");
+        }
+    }
+
+    #[rstest]
+    #[case::held("requirepass masterauth tls-key-file-pass REDISAUTH ROOTPW SECRET_KEY_BASE REDIS_PASSWORD_2 apiToken", true, true)]
+    #[case::mentioned("PASSWORD_FILE passwordfile ALLOW_EMPTY_PASSWORD tls-auth-clients imagePullSecrets TOKEN_TTL", true, false)]
+    #[case::neither("BYPASS_CACHE PASSENGER_PORT AUTHOR TOKENIZER OLDPWD appendonly", false, false)]
+    fn a_name_holds_a_credential_or_only_mentions_one(#[case] names: &str, #[case] is_mentioned: bool, #[case] is_held: bool) {
+        for name in names.split(' ') {
+            assert_eq!((mentions(name, CREDENTIALS), holds(name, CREDENTIALS)), (is_mentioned, is_held), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_names_of_servers_are_no_keys() {
+        assert_eq!(["VALKEY_PORT", "KEYDB_PORT", "X-Api-Key", "Cookie"].map(|name| mentions(name, ANY)), [false, false, true, true]);
+    }
 
     #[test]
     fn plurals_and_qualified_names_may_hold_passwords() {

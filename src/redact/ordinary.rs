@@ -4,7 +4,11 @@
 //! out only where something before it says what it is: the key under which a Secret holds it, another key for passwords, or an option that
 //! takes a password. Every other secret is taken out wherever it stands.
 
-use super::{names::is_listed, syntax::is_misspelt, value::is_mixed};
+use super::{
+    names::{CREDENTIALS, is_listed, usual_words},
+    syntax::{ASSIGNS, XML_VALUE, is_misspelt},
+    value::is_mixed,
+};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashSet};
 
@@ -66,9 +70,9 @@ impl Ordinary {
     /// A pattern for the words, given as alternatives, where they are passwords; each group is one.
     pub(super) fn as_passwords(&self, words: &str) -> String {
         let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
-        let name = format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:pass|password|passwd|pwd|secret|token|auth))");
+        let name = format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
         let key = format!(
-            r#"{name}[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
+            r#"{name}(?:[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|(?:{ASSIGNS}|\(|["'] value=)["'`]|{XML_VALUE})(?:<!\[CDATA\[)?|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
         );
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;

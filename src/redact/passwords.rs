@@ -2,7 +2,7 @@
 
 use super::{
     expression,
-    names::{Confidence, confidence},
+    names::{CREDENTIALS, Confidence, confidence, usual_words},
     syntax::{Candidate, candidates},
     value::{defaults, is_literal, looks_generated},
 };
@@ -19,8 +19,9 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})")
 });
 /// Logs are long and read often: only lines with one of these are searched.
-static HINT: LazyLock<Regex> =
-    LazyLock::new(|| expression(r"(?i-u)pass|pwd|auth|secret|token|(?:api|access)[-_]?key|user |@| -a |[0-9]{3}:[0-9]+:"));
+static HINT: LazyLock<Regex> = LazyLock::new(|| {
+    expression(&format!(r"(?i-u){}|(?:api|access)[-_]?key|user |@| -a |[0-9]{{3}}:[0-9]+:", usual_words(CREDENTIALS).join("|")))
+});
 
 /// The values seen so far that may be passwords.
 #[derive(Default)]
@@ -104,7 +105,7 @@ impl Search {
         if let Some(variable) = name.strip_suffix("_FILE") {
             self.add(variable, &format!("$(cat {text})"));
         }
-        if text.contains([' ', '\t', '=', ':', '>', '$', '/']) {
+        if text.contains([' ', '\t', '=', ':', '>', '$', '/', '(']) {
             self.candidates.extend(candidates(&[text]));
         }
     }

@@ -4,7 +4,7 @@
 
 use super::{
     byte_expression, expression,
-    names::{Confidence, confidence},
+    names::{Confidence, STEMS, confidence},
     value::{Reach, SUBSTITUTION, is_literal, is_mixed, line_from, readings, without_quotes},
 };
 use regex::{Regex, bytes};
@@ -20,6 +20,18 @@ const OF_DIRECTIVES: [&str; 3] = ["requirepass", "auth", "-pass"];
 const OFTEN_MISSPELT: [&str; 5] = ["requirepass", "requirepassword", "masterauth", "primaryauth", "sentinel-pass"];
 /// A client of Redis with some of its arguments.
 const CLIENT: &str = r"(?:cli|benchmark)\b(?:\\\r?\n|\n\s*- |\$\([^)\n]*\)|[^\n;|&)])*?";
+
+/// A string in source code. One that starts with a space or a comma is the code between two strings.
+const STRING: &str = r#"(?:"(?:\\.|[^\s"\\,)])(?:\\.|[^"\\\n])*"|'(?:\\.|[^\s'\\,)])(?:\\.|[^'\\\n])*')"#;
+/// Between a name and the string that source code assigns to it or falls back on: `: str = `, `'] => `, ` := `, `") or `.
+pub(super) const ASSIGNS: &str = concat!(
+    r#"["'\[\])]*(?:(?:(?:: *[&\w\[\]?]+| string) +=|[ \t]*[:?|]*=>?)\s*(?:\(\s*)?|[ \t]*(?::|\|\||\?[?:]| or )[ \t]*|\) *\{ *)"#,
+    r#"(?:[$\w.\[\]"'()]+ (?:\|\||\?[?:]|or) )?[bru@]?"#,
+);
+/// Between a name and its text in XML: `key="password">`, `password</name><value>`.
+pub(super) const XML_VALUE: &str = r#"(?:["'][^<>\n]*|</[-\w]*name)>\s*(?:<[-\w]*value>\s*)?"#;
+/// The text of an XML element.
+const XML_TEXT: &str = r"(?P<value><!\[cdata\[.*?\]\]>|[^<\s][^<\n]*?)\s*</";
 
 /// How a pattern is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,6 +90,8 @@ fn has_cue(folded: &str, cues: Cues) -> bool {
 
 /// What stands before a value; `~` is a [`GAP`]. A group `name` says whether it is a password, and a group `value` where it ends.
 static PATTERNS: LazyLock<Vec<Pattern>> = LazyLock::new(|| {
+    // The string after any other name stays unread: it may be source code itself.
+    let name = format!(r"(?P<name>[-\w.]*(?:{})[-\w.]*)", STEMS.join("|"));
     let patterns: [(Form, Cues, &str); _] = [
         (Form::Directive, &OF_DIRECTIVES, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
         (Form::Directive, &["auth-pass"], r"\bsentinel~set~\S+~auth-pass~"),
@@ -94,14 +108,28 @@ static PATTERNS: LazyLock<Vec<Pattern>> = LazyLock::new(|| {
             r#"\s-a~|\b(?:bearer|basic|password|identified by) +|\bauth (?:\w+ )?"#,
         ),
         (Form::Argument, &[r"\b-"], r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
-        (Form::Argument, &["="], r#"(?P<name>[a-z_][-\w.]*)(?:(?:\]|%5d|\[[01]?\])?=|["']?\]?[ \t]+=>?[ \t]+|["']=>[ \t]*)"#),
+        (Form::Argument, &["="], r#"(?P<name>[a-z_][-\w.]*)(?:(?:\]|%5d|\[[01]?\])?=|["']?\]?[ \t]+=>?[ \t]*|["']=>[ \t]*)"#),
         (Form::Argument, &["env "], r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
-        (Form::Argument, &["(\"", "('"], r#"env[\w.]*\(["'](?P<name>\w+)["'], *(?P<value>"[^"\n]*"|'[^'\n]*')"#),
+        (Form::Argument, &STEMS, &format!("{name}{ASSIGNS}(?P<value>{STRING})")),
+        (Form::Argument, &["`"], &format!(r"{name}(?:(?:: string)? =|:) `(?P<value>[^`\n]+)`")),
+        // `define('NAME', …)`, `getenv("NAME", …)`, `set :name, …`.
+        (
+            Form::Argument,
+            &["(", "set :"],
+            &format!(r#"(?:\(\s*["']|\(:|set :)(?P<name>[-\w.]+)(?:["'] ?)?,\s*(?:default ?= ?|\[ ?{STRING}, *)?(?P<value>{STRING})"#),
+        ),
+        (Form::Argument, &["(\"", "('"], &format!(r"\b(?P<name>(?:set|with)\w+|password|auth)\((?:{STRING}, *)?(?P<value>{STRING})")),
+        (Form::Argument, &["#define ", "set $"], &format!(r"(?:#define +|\bset \$){name}[ \t]+(?P<value>{STRING})")),
+        // Java properties.
+        (Form::Argument, &[".pass"], r"^[ \t]*(?P<name>[-\w.]+\.pass\w*)[ \t]*[:=][ \t]*"),
         (Form::Argument, &["${"], r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
         (Form::Argument, &["{{"], r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
         (Form::Argument, &["value"], r#"\bname["']?: *["']?(?P<name>[-\w.]+)["']?,?\s+["']?value["']?: *"#),
         (Form::Argument, &[r"\bs/", r"\bs|"], r"\bs[/|](?P<name>[^\s/|]+)[/|](?P<value>[^\n/|]+)[/|]"),
-        (Form::Argument, &["</"], r"<(?P<name>[-\w]+)>(?P<value>[^<\n]+)</"),
+        (Form::Argument, &["</"], &format!(r"<(?P<name>[-\w.:]+)(?: [^<>\n]*)?>\s*{XML_TEXT}")),
+        (Form::Argument, &["</"], &format!(r#"(?:\b(?:name|key)=["']|name>)(?P<name>[-\w.:]+){XML_VALUE}{XML_TEXT}"#)),
+        (Form::Argument, &["value="], &format!(r#"\b(?:name|key)=["'](?P<name>[-\w.:]+)["'][^<>]*?\svalue=(?P<value>{STRING})"#)),
+        (Form::Argument, &["value="], &format!(r#"\bvalue=(?P<value>{STRING})[^<>]*?\s(?:name|key)=["'](?P<name>[-\w.:]+)"#)),
         (
             Form::Setting,
             &[": ", ":\t", "\":", "':"],

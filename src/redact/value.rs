@@ -123,7 +123,8 @@ fn open_quotes(text: &str) -> (Vec<&'static str>, &str) {
 }
 
 pub(super) fn without_quotes(word: &str) -> &str {
-    QUOTES.into_iter().find_map(|quote| word.strip_prefix(quote)?.strip_suffix(quote)).map_or(word, without_quotes)
+    let mut pairs = QUOTES.into_iter().map(|quote| (quote, quote)).chain([("<![CDATA[", "]]>")]);
+    pairs.find_map(|(open, close)| word.strip_prefix(open)?.strip_suffix(close)).map_or(word, without_quotes)
 }
 
 /// A word of bare, quoted and substituted parts.
@@ -211,8 +212,20 @@ pub(super) fn is_literal(value: &str) -> bool {
             .map(String::from_utf8_lossy)
             .any(|text| is_joined(&text) || generated_words(&text).next().is_some());
     }
+    !NO_PASSWORD.is_match(value) && !value.contains(REDACTED.trim_end_matches(']')) && !is_switch(value)
+}
+
+/// Whether a value only turns something on or off.
+pub(crate) fn is_switch(value: &str) -> bool {
     const SWITCHES: &str = "yes no true false on off none null enabled disabled optional required 0 1 trust md5 scram-sha-256";
-    !NO_PASSWORD.is_match(value) && !value.contains(REDACTED.trim_end_matches(']')) && !is_listed(SWITCHES, &value.to_ascii_lowercase())
+    is_listed(SWITCHES, &value.to_ascii_lowercase())
+}
+
+/// Whether a value is taken for a secret under any name. It is stricter than [`looks_generated`], which `cache01` and `1048576kb` pass.
+pub(crate) fn looks_random(value: &str) -> bool {
+    let has_both_cases = |word: &str| word.contains(char::is_uppercase) && word.contains(char::is_lowercase);
+    let is_random = |word: &str| word.matches(char::is_alphabetic).count() >= 4 && word.len() >= if has_both_cases(word) { 8 } else { 16 };
+    !value.contains(char::is_whitespace) && generated_words(value).any(is_random)
 }
 
 pub(super) fn is_mixed(value: &str) -> bool {

@@ -5,7 +5,10 @@ use super::{
     fault::Sources,
     settings::{Setting, is_placeholder},
 };
-use crate::manifest::Source;
+use crate::{
+    manifest::Source,
+    redact::names::{Kind, usual_words},
+};
 
 /// Names with one of these words are about a Redis.
 pub(super) const REDIS: [&str; 4] = ["redis", "valkey", "keydb", "dragonfly"];
@@ -36,7 +39,6 @@ const STRINGS: [&str; 5] = ["connection", "string", "strings", "connectionstring
 const ROLES: [&str; 10] = ["sentinel", "master", "primary", "cluster", "write", "read", "replica", "slave", "reader", "service"];
 /// Names with one of these words are about another program, or about the container itself.
 const OTHERS: [&str; 10] = ["exporter", "metrics", "commander", "insight", "listen", "bind", "http", "ui", "announce", "image"];
-pub(super) const PASSWORDS: [&str; 6] = ["password", "pass", "passwd", "pwd", "auth", "secret"];
 
 /// What a container is told about one Redis.
 pub(super) struct Configured<'s> {
@@ -122,8 +124,9 @@ impl<'s> Configured<'s> {
         let tls =
             beside(own, &["ssl", "tls", "usessl", "usetls", "sslenabled", "tlsenabled", "enabletls"]).filter(|_| address.tls != Some(true));
         let user = beside(own, &["user", "username"]).filter(|_| address.user.is_none());
-        let password =
-            beside(own, &PASSWORDS[..5]).filter(|setting| address.password.is_none() && !matches!(setting.known(), Some("true" | "false")));
+        let password = beside(own, &usual_words(&[Kind::Password, Kind::Auth]))
+            .filter(|setting| address.password.is_none() && !matches!(setting.known(), Some("true" | "false")));
+        let sentinel_password = beside(&[&sentinel], &usual_words(&[Kind::Password]));
         let master = text(beside(&[&sentinel, &general], &["master", "mastername", "masterset", "service", "servicename"]));
         address.hosts.iter_mut().for_each(|(_, written)| *written = written.or_else(|| text(port)?.trim().parse().ok()));
         address.database = address.database.or_else(|| text(database)?.parse().ok());
@@ -137,6 +140,6 @@ impl<'s> Configured<'s> {
         };
         let sources =
             Sources { host, port: given(port), tls: added(tls), user: added(user), password: given(password), database: added(database) };
-        Some(Self { setting, stem, address, is_redis, user, password, sentinel_password: beside(&[&sentinel], &PASSWORDS[..4]), sources })
+        Some(Self { setting, stem, address, is_redis, user, password, sentinel_password, sources })
     }
 }

@@ -3,14 +3,17 @@
 use super::{
     Fault, FaultKind,
     client::{Client, has_hidden_settings},
-    configured::{Configured, PASSWORDS, REDIS},
+    configured::{Configured, REDIS},
     destination::Network,
     settings::{Setting, is_placeholder},
 };
-use crate::manifest::{
-    Container, Index, Source, Workload,
-    compose::STAND_IN_PASSWORD,
-    roles::{Config, Redis},
+use crate::{
+    manifest::{
+        Container, Index, Source, Workload,
+        compose::STAND_IN_PASSWORD,
+        roles::{Config, Redis},
+    },
+    redact::names::{Kind, usual_words},
 };
 use std::fmt;
 
@@ -81,8 +84,9 @@ pub(super) fn read(set: &Index<'_>, configured: &Configured<'_>, client: &Client
         }
         return (Login::Given { user: Some(user).filter(|user| !user.is_empty() && user != "default"), password }, None);
     }
+    let passwords = usual_words(&[Kind::Password, Kind::Auth, Kind::Secret]);
     let may_be_it = |setting: &&Setting| {
-        let is_named = (setting.has_word(&PASSWORDS) || setting.name == "-a") && !matches!(setting.value.as_deref(), Some("" | "null"));
+        let is_named = (setting.has_word(&passwords) || setting.name == "-a") && !matches!(setting.value.as_deref(), Some("" | "null"));
         let is_of_redis =
             setting.has_word(&REDIS) || setting.has_word(&["rediscli", "cache", "queue", "broker"]) || setting.words.len() == 1;
         is_named && is_of_redis

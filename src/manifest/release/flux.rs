@@ -5,13 +5,16 @@ use super::{
     values::{self, RENDER_IT, Set, Values},
     variables::Variables,
 };
-use crate::manifest::{
-    Object,
-    concern::mentions_redis,
-    files,
-    json::{self, list, text},
-    overlay::Overlay,
-    pointer,
+use crate::{
+    manifest::{
+        Object,
+        concern::mentions_redis,
+        files,
+        json::{self, list, text},
+        overlay::Overlay,
+        pointer,
+    },
+    redact::names::{Kind, holds},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, path::PathBuf};
@@ -176,7 +179,7 @@ impl Reader<'_> {
                 release.values.push(Values::Inline(if is_encoded { Object::made(parsed.json, place) } else { parsed }));
             }
             // Any password does for a test.
-            (None, Some(target)) if target.to_lowercase().ends_with("password") => {
+            (None, Some(target)) if holds(target.rsplit('.').next().unwrap_or_default(), &[Kind::Password]) => {
                 release.set.push(Set { text: format!("{target}=stand-in-password"), is_string: true, place: None });
             }
             (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {}

@@ -1,9 +1,12 @@
 //! Redis's configuration: files with what they include, then arguments, the later line winning.
 
 use super::unresolved::{CLOSE, OPEN, is_open, shown, unknown};
-use crate::manifest::{
-    Place,
-    guard::{Guard, Refused},
+use crate::{
+    manifest::{
+        Place,
+        guard::{Guard, Refused},
+    },
+    redact::names::{CREDENTIALS, holds},
 };
 use std::collections::BTreeMap;
 
@@ -159,8 +162,7 @@ impl Config {
                 continue;
             }
             // Redis fills in no variable, so a deployment tool must. In a password the same letters may be meant as they are.
-            let is_template =
-                |value: &str| !argument && value.contains("${") && !name.ends_with("pass") && !name.ends_with("auth") && name != "sentinel";
+            let is_template = |value: &str| !argument && value.contains("${") && !holds(&name, CREDENTIALS) && name != "sentinel";
             let values: Vec<String> =
                 values.into_iter().map(|value| if is_template(&value) { value.replacen('$', &unknown(""), 1) } else { value }).collect();
             self.add(&name, &values, place);

@@ -6,7 +6,10 @@ use super::{
     entrypoint, environment, mounted,
     unresolved::{is_open, shown, unknown},
 };
-use crate::manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload, guard::Guard};
+use crate::{
+    manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload, guard::Guard},
+    redact::names::{Kind, mentions},
+};
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
@@ -144,7 +147,7 @@ impl ManifestSet {
         };
         let is_secret = |source: &Option<(ObjectKey, String)>| source.as_ref().is_some_and(|(key, _)| key.kind == "Secret");
         let variables = environment::variables(&set, &container).into_iter();
-        let variables = variables.filter(|variable| is_secret(&variable.source) || variable.name.to_uppercase().contains("PASS"));
+        let variables = variables.filter(|variable| is_secret(&variable.source) || mentions(&variable.name, &[Kind::Password]));
         let variables = variables.map(|variable| Password { value: variable.value, source: variable.source, place: variable.place });
         let files = mounted::files(&set, &container).into_iter().filter_map(|file| {
             let source = file

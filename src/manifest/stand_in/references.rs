@@ -1,9 +1,12 @@
 //! What the containers of a workload take from Secrets and ConfigMaps.
 
 use super::{Draft, key, words};
-use crate::manifest::{
-    Container, ObjectKey, Place, Workload,
-    json::{every_text, has, list, map, text},
+use crate::{
+    manifest::{
+        Container, ObjectKey, Place, Workload,
+        json::{every_text, has, list, map, text},
+    },
+    redact::names::{ANY, mentions},
 };
 use serde_json::Value;
 
@@ -86,7 +89,7 @@ fn variables(draft: &Draft<'_>, container: &Container<'_>, found: &mut Vec<Refer
             names.insert(if container.image().base().contains("valkey") { "VALKEY_PASSWORD" } else { "REDIS_PASSWORD" }.to_owned());
         }
         for name in names.into_iter().filter(|name| !is_defined(name)) {
-            let is_secret = ["PASS", "SECRET", "TOKEN", "AUTH", "KEY"].iter().any(|word| name.to_uppercase().contains(word));
+            let is_secret = mentions(&name, ANY);
             let fits =
                 |(whole, prefix): &&(Reference, String)| name.starts_with(prefix.as_str()) && (whole.to.kind == "Secret") == is_secret;
             let source = missing.iter().find(fits).or_else(|| missing.iter().find(|(_, prefix)| name.starts_with(prefix.as_str())));

@@ -1,6 +1,9 @@
 //! What stands in an entry that no file holds: the address of the set's own Redis where its name asks for one, else a random word.
 
-use crate::manifest::{ManifestSet, ObjectKey, Roles, roles::ServicePort};
+use crate::{
+    manifest::{ManifestSet, ObjectKey, Roles, roles::ServicePort},
+    redact::names::{Kind, usual_words},
+};
 use std::{
     hash::{BuildHasher, RandomState},
     sync::LazyLock,
@@ -59,7 +62,8 @@ pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
         }
     }
     let is_ours = others.is_empty() || others.iter().any(|word| OURS.contains(&word.as_str()));
-    let is_secret = others.iter().any(|word| ["PASSWORD", "PASS", "USER", "USERNAME", "TOKEN", "SECRET", "KEY"].contains(&word.as_str()));
+    let of_logins = [usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]), vec!["user", "username"]].concat();
+    let is_secret = others.iter().any(|word| of_logins.contains(&word.to_lowercase().as_str()));
     if is_ours && !is_secret { found } else { Meaning::Word }
 }
 

@@ -63,6 +63,34 @@ const TEXTS: &[&str] = &[
     "- name: DB_PWD\n  value: §",
     "{\"redis\": {\"apiKey\": \"§\"}}",
     "<password>§</password>",
+    "<?php define('CACHE_PASSWORD', '§');",
+    "$settings['redis']['password']='§';",
+    "$password = getenv('REDIS_PASSWORD') ?: '§';",
+    "$redis->auth('§');",
+    "REDIS_PASSWORD: Optional[str] = \"§\"",
+    "login = os.getenv(\"REDIS_PASSWORD\") or b\"§\"",
+    "Redis.new(password: '§').ping",
+    "ENV['REDIS_PASSWORD'] ||= '§'",
+    "ENV.fetch(\"REDIS_PASSWORD\") { \"§\" }",
+    "createClient({password:'§'})",
+    "const login = process.env.REDIS_PASSWORD ?? '§';",
+    "const password = `§`;",
+    "const password = process.env.LOGIN || '§';",
+    "SECRET_KEY = (\n    '§'\n)",
+    "char password[] = \"§\";",
+    "password := \"§\"",
+    "const REDIS_PASSWORD: &str =\n    \"§\";",
+    "config.setPassword(\"§\").build();",
+    "System.setProperty(\"redis.password\", \"§\");",
+    "spring.redis.password:§",
+    "spring.redis.password= §",
+    "password =§",
+    "<pool password=\"§\"/>",
+    "<password><![CDATA[§]]></password>",
+    "<add key=\"Redis:Password\" value=\"§\"/>",
+    "<entry key=\"redis.password\">§</entry>",
+    "<property name=\"password\">\n  <value>§</value>\n</property>",
+    "<name>redis.password</name>\n<value>§</value>",
     "mysqladmin ping -uroot -p§",
     "curl -u admin:§ http://shop",
     "openssl rsa -passin pass:§",
@@ -114,6 +142,24 @@ fn a_password_is_learned_from_every_source() {
     for password in ["opensesame", "Tr0ub4dor_3+x", "20240229"] {
         let missed = sources(password).filter(|source| knowing(source).text(password) != REDACTED);
         assert_eq!(missed.map(|source| source.to_string()).collect::<Vec<_>>(), [""; 0]);
+    }
+}
+
+#[test]
+fn a_password_in_source_code_is_hidden_and_the_code_stays() {
+    let lines = [
+        "define(\n  \"AUTH_KEY\" ,\n  \"§\"\n);",
+        "config('REDIS_PASSWORD', default='§')",
+        "define('REDIS_PASSWORD', ['shop', '§']);",
+        "set :redis_password, '§'",
+        "jedis.auth(\"shop\", \"§\");",
+        "#define REDIS_PASSWORD \"§\"",
+        "set $redis_password '§';",
+        "<db:password id=\"a\">\n  §\n</db:password>",
+        "<property value=\"§\" name=\"password\"/>",
+    ];
+    for line in lines {
+        assert_eq!(Redactor::default().source(&line.replace('§', "open sesame")), line.replace('§', REDACTED));
     }
 }
 
@@ -171,6 +217,8 @@ fn what_only_speaks_of_passwords_stays_as_it_is() {
         "image: redis:7.2@sha256:1234 mailto:team@example.com 10.0.0.1:6379@16379 redis://redis:6379 by team@example.com",
         "[10/Oct/2024:10:11:12] 2001:db8:1234:5:6::1 127.0.0.1:6379:6379 redis://:$(PASSWORD)@redis",
         "volumes: [{name: tls, secret: {secretName: tls}}]\n# user <username> rules",
+        "define('REDIS_HOST', 'jobs'); define('PASSWORD_FILE', '/etc/x'); getSecret('shop'); if (password == 'x') { setKey('orders') }",
+        "<property name=\"host\" value=\"jobs\"/><entry key=\"timeout\">2000</entry>",
         "id --user redis >/dev/null\necho adding user app >notes",
         "existingSecret: shop-auth\nsecretName: shop-tls\ntopologyKey: topology.k8s.io/zone\nkey: password2",
     ];

@@ -1,12 +1,15 @@
 //! Guesses which values may give a chart a wanted change, the likeliest first. Only rendering decides.
 
 use super::wanted::Want;
-use crate::manifest::{Change, Difference, Edit, InForce, ManifestSet, pointer};
+use crate::{
+    manifest::{Change, Difference, Edit, InForce, ManifestSet, pointer},
+    redact::names::{CREDENTIALS, mentions},
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Words in the keys of values that protect a Redis. No repair changes them.
-const PROTECTING: [&str; 7] = ["auth", "password", "secret", "acl", "tls", "ssl", "networkpolic"];
+/// Words in the keys of values that protect a Redis, beside those of credentials. No repair changes them.
+const PROTECTING: [&str; 4] = ["acl", "tls", "ssl", "networkpolic"];
 /// Words in the keys of values for extra settings, and in those of values for something else.
 const SETTINGS: [&str; 6] = ["conf", "flag", "arg", "setting", "opt", "param"];
 const NO_SETTINGS: [&str; 24] = [
@@ -103,7 +106,7 @@ impl<'a> Candidates<'a> {
         all.extend(self.values.entries.iter().map(|(at, entry)| (at.as_str(), &entry.value)));
         all.extend(chosen.iter().map(|(at, value)| (at.as_str(), value)));
         let is_in_scope = |at: &str| self.scopes.is_empty() || self.scopes.iter().any(|scope| at.starts_with(&format!("{scope}/")));
-        all.retain(|at, _| is_in_scope(at) && !has(tail(at, 2), &PROTECTING));
+        all.retain(|at, _| is_in_scope(at) && !has(tail(at, 2), &PROTECTING) && !mentions(tail(at, 2), CREDENTIALS));
         let of_value = |(&at, &old): (&&str, &&Value)| {
             let guesses = match want {
                 Want::Claim(_, size) => for_claim(at, old, size, &all),
@@ -143,7 +146,7 @@ impl<'a> Candidates<'a> {
     fn for_setting(&self, at: &str, old: &Value, name: &str, value: Option<&str>) -> Vec<Guess> {
         let (key, one) = (tail(at, 1), |rank: u8, new: Value| (rank, vec![(at.to_owned(), new)]));
         // A password must not move from its Secret into values.
-        let Some(value) = value.filter(|value| !has(name, &["auth", "pass"]) && !value.contains(['$', '\n'])) else { return Vec::new() };
+        let Some(value) = value.filter(|value| !mentions(name, CREDENTIALS) && !value.contains(['$', '\n'])) else { return Vec::new() };
         if letters(tail(at, 2)).ends_with(&letters(name.trim_start_matches("sentinel "))) && !old.is_object() && !old.is_array() {
             return vec![one(0, typed(old, value))];
         } else if let Some(position) = switch(at, old).filter(|_| name == "appendonly") {

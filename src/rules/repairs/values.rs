@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     manifest::{Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer},
-    redact::Redactor,
+    redact::{
+        Redactor,
+        names::{Kind, mentions},
+    },
     rules::{Facts, check},
     verdict::finding::{Finding, Severity},
 };
@@ -103,7 +106,7 @@ fn errors(facts: &Facts<'_>, rendering: &Rendering) -> BTreeSet<(String, String)
 
 /// Whether a template draws anything but a password.
 fn depends_on_chance(template: &str) -> bool {
-    let lines = template.lines().filter(|line| !line.contains("b64enc") && !line.to_lowercase().contains("pass"));
+    let lines = template.lines().filter(|line| !line.contains("b64enc") && !mentions(line, &[Kind::Password]));
     let actions = lines.flat_map(|line| line.split("{{").skip(1)).filter_map(|rest| rest.split("}}").next());
     let mut words = actions.filter(|action| !action.contains("/*")).flat_map(|action| action.split([' ', '(', ')', '|']));
     words.any(|word| word.starts_with("rand") || ["uuidv4", "shuffle", "now"].contains(&word))

@@ -2,6 +2,7 @@
 
 use crate::{
     manifest::{Index, ManifestSet, ObjectKey, Workload, applications::Usage, json},
+    redact::names::{Kind, mentions},
     rules::Facts,
     steps::{Failure, Step, World, stage::Stage},
     traffic::{Answer, Endpoint, Secret},
@@ -42,7 +43,7 @@ impl Stage {
             found.retain(|source| source.value == known.trim());
         }
         // The others may be a user's name, a certificate, the Sentinels' password, or a file that quotes the password.
-        let rank = |source: &Source| (!source.key.to_lowercase().contains("pass"), source.key.to_lowercase().contains("sentinel"));
+        let rank = |source: &Source| (!mentions(&source.key, &[Kind::Password]), source.key.to_lowercase().contains("sentinel"));
         found.sort_by_key(|source| (rank(source), source.value.len()));
         if found.iter().any(|other| rank(other) == rank(&found[0]) && !other.value.contains(&found[0].value)) {
             return Err(Failure::skipped(format!("the manifests do not show which of {} Secret keys is the password", found.len())));
@@ -188,8 +189,7 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     let is_special = |rest: &str| {
         rest.starts_with(|delimiter: char| delimiter.is_ascii_punctuation() && (password.contains(delimiter) || password.contains('&')))
     };
-    let substitutes =
-        |line: &str| line.contains("sed ") && line.to_lowercase().contains("pass") && line.split("\"s").skip(1).any(is_special);
+    let substitutes = |line: &str| line.contains("sed ") && mentions(line, &[Kind::Password]) && line.split("\"s").skip(1).any(is_special);
     let sed = roles.servers().flat_map(|server| facts.lines(server)).find(|(line, _)| substitutes(line));
     match (world.redis_becomes_ready(None).await, sed) {
         (Err(failure), Some((_, place))) if failure.is_violation() => {

@@ -2,16 +2,19 @@
 
 use crate::{
     manifest::{Object, ObjectKey, Roles, Workload, roles::Variable},
+    redact::names::{CREDENTIALS, mentions},
     steps::{Failure, Step, stage::Stage},
 };
 
-/// Words in the names of credentials.
-const CREDENTIALS: [&str; 6] = ["PASS", "PWD", "AUTH", "SECRET", "TOKEN", "USER"];
 /// Words in the names of variables whose stand-in is the address of Redis.
 const ADDRESSES: [&str; 6] = ["URL", "URI", "HOST", "PORT", "ADDR", "ENDPOINT"];
 
 fn has_any(name: &str, words: &[&str]) -> bool {
     words.iter().any(|word| name.to_uppercase().contains(word))
+}
+
+fn is_of_login(name: &str) -> bool {
+    mentions(name, CREDENTIALS) || has_any(name, &["USER"])
 }
 
 /// What to do about an object that no file holds.
@@ -53,7 +56,7 @@ impl Stage {
                     "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
                 )));
             }
-            self.needs_real_variables(&id.workload, |container, name| container == id.name && !has_any(name, &CREDENTIALS))?;
+            self.needs_real_variables(&id.workload, |container, name| container == id.name && !is_of_login(name))?;
             self.doubt_settings_of(&id.workload)?;
         }
         Ok(())
@@ -61,9 +64,7 @@ impl Stage {
 
     /// Skips the scenario if an application's settings for Redis are invented, other than its address and its credentials.
     pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
-        self.needs_real_variables(application, |_, name| {
-            has_any(name, &["REDIS"]) && !has_any(name, &CREDENTIALS) && !has_any(name, &ADDRESSES)
-        })?;
+        self.needs_real_variables(application, |_, name| has_any(name, &["REDIS"]) && !is_of_login(name) && !has_any(name, &ADDRESSES))?;
         self.doubt_settings_of(application)
     }
 
@@ -80,7 +81,7 @@ impl Stage {
         let (set, is_redis) = (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));
         let is_password = |key: &ObjectKey| {
             let entries = set.get(key).map(Object::entries).unwrap_or_default();
-            !entries.is_empty() && entries.keys().all(|name| has_any(name, &CREDENTIALS))
+            !entries.is_empty() && entries.keys().all(|name| is_of_login(name))
         };
         let unset = set.get(workload).and_then(|service| Some(format!("it may need the unset variables {}", service.unset_variables()?)));
         Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply).or(unset))

@@ -2,6 +2,7 @@
 
 use crate::{
     manifest::roles::Config,
+    redact::names::{Kind, holds},
     traffic::{Endpoint, Secret},
 };
 
@@ -98,7 +99,7 @@ impl Credentials {
         if upper.ends_with("USER") || upper.ends_with("USERNAME") {
             self.other_users.push(trimmed.to_owned());
         }
-        if is_secret || ["PASSWORD", "PASSWD", "PASS", "PWD", "AUTH"].iter().any(|end| upper.ends_with(end)) {
+        if is_secret || holds(name, &[Kind::Password, Kind::Auth]) {
             // A final newline is part of the password or not, depending on how the start script reads it.
             self.values.extend([trimmed, value].map(|password| (name.to_owned(), password.into())));
         }

@@ -6,6 +6,7 @@ use super::{
     samples::Sample,
 };
 use crate::{
+    redact::names::{CREDENTIALS, holds},
     survival::{
         Error, Result,
         observation::{ReadBack, Shard},
@@ -96,8 +97,7 @@ impl Run {
         let (client, endpoint) = (&self.deployment.client, self.deployment.endpoint(master)?);
         let mut config: BTreeMap<String, String> =
             replies::pairs(replies::items(&client.command(&endpoint, &["CONFIG", "GET", "*"]).await?));
-        for (_, value) in config.iter_mut().filter(|(name, value)| (name.ends_with("pass") || name.ends_with("auth")) && !value.is_empty())
-        {
+        for (_, value) in config.iter_mut().filter(|(name, value)| holds(name, CREDENTIALS) && !value.is_empty()) {
             self.plan.redactor.secret(value.as_bytes());
             *value = "set".into();
         }

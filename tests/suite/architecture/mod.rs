@@ -197,6 +197,21 @@ fn only_wait_sleeps() {
 }
 
 #[test]
+fn only_one_module_lists_the_words_for_secrets() {
+    const WORDS: [&str; 9] = ["auth", "credential", "pass", "passwd", "password", "pw", "pwd", "secret", "token"];
+    let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
+    for path in sources("src").into_iter().filter(|path| !is_test(path) && !path.ends_with("redact/names.rs")) {
+        let text = read(&path).to_lowercase();
+        // A long list has one item on each line.
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().replace("\",\n", "\",");
+        for line in code.lines() {
+            let listed: Vec<_> = WORDS.iter().filter(|word| line.contains(&format!("\"{word}\""))).collect();
+            assert!(listed.len() < 2, "{} lists {listed:?}: ask src/redact/names.rs", path.display());
+        }
+    }
+}
+
+#[test]
 fn no_file_is_too_long_to_read() {
     for path in sources("src").into_iter().chain(sources("fixtures")) {
         let lines = read(&path).lines().count();

@@ -1,6 +1,7 @@
 //! No password reaches any output. The files beside this one have a different password in each source; all begin with `planted`.
 
 mod forms;
+mod given;
 
 use redis_conformance::{
     redact::REDACTED,
@@ -28,7 +29,7 @@ fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exi
     let folder = TempDir::new().expect("a folder");
     let reports: String = formats.iter().map(|format| format!(" --report {0}=../out/{0}", format.name)).collect();
     let script = format!(
-        r#"mkdir out; cp -R "$FILES" in; export PATH="$PWD/in/bin:$PATH" XDG_CACHE_HOME="$PWD/cache"; cd in
+        r#"mkdir out; cp -R "$FILES" in; export XDG_CACHE_HOME="$PWD/cache"; cd in
         {prepare}
         "$PROGRAM" {command} {reports} --evidence ../out/evidence >../out/stdout 2>../out/stderr"#
     );

@@ -14,6 +14,9 @@ data:
     sentinel sentinel-pass plantedsentinel
   settings.json: '{"Redis": "redis:6379,password=plantedstring,ssl=false"}'
   login: plantedindirect
+  settings.php: <?php define('SHOP_PASSWORD', 'plantedconstant');
+  settings.py: 'SHOP_PASSWORD: str = "plantedtyped"'
+  beans.xml: <property name="password" value="plantedproperty"/>
 ---
 apiVersion: v1
 kind: Secret

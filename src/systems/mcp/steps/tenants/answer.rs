@@ -1,6 +1,10 @@
 //! Reads what tools answer and what servers store. The documents prescribe no format for either.
 
-use crate::{manifest::words, traffic::Called};
+use crate::{
+    manifest::words,
+    redact::names::{ANY, mentions},
+    traffic::Called,
+};
 use serde_json::Value;
 
 /// How to recognise a call that works for a tenant.
@@ -139,7 +143,7 @@ pub(super) fn difference(tenant: &str, arguments: &Value, stored: &Value) -> Opt
     scalars("", arguments).into_iter().filter(|(_, value)| **value != tenant).find_map(|(name, value)| {
         let text = as_text(value);
         let text = text.trim_start_matches("http://");
-        let is_secret = words(name).iter().any(|word| matches!(word.as_str(), "password" | "secret" | "key" | "dsn"));
+        let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
         // The document recommends encrypting secrets. A cipher text is longer than its secret, and a mask is not.
         let is_cipher = |(field, kept): &(&str, &Value)| field.contains(name) && kept.as_str().is_some_and(|kept| kept.len() > text.len());
         if is_secret && fields.iter().any(is_cipher) {

@@ -4,6 +4,7 @@ use super::backend::port;
 use crate::{
     config::mcp::{ServerKind, ToolConfig},
     manifest::words,
+    redact::names::{Kind, usual_words},
     traffic::Tool,
 };
 use serde_json::{Map, Value, json};
@@ -179,7 +180,11 @@ impl<'a> Schema<'a> {
             (["id" | "name"], _) if required && !has_sibling(&["tenant"]) => "{tenant}",
             (_, ServerKind::PdfGenerator) if !required || !is_text => return None,
             (_, ServerKind::PdfGenerator) if self.purpose == Purpose::Call => "sample",
-            ([.., "key" | "password" | "secret" | "token"], ServerKind::PdfGenerator) => "{password}",
+            ([.., last], ServerKind::PdfGenerator)
+                if usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]).contains(last) =>
+            {
+                "{password}"
+            }
             (_, ServerKind::PdfGenerator) => "{text}",
             (["schema"] | ["schema", "name"], _) if required => "public",
             _ if self.purpose == Purpose::Call => return None,
@@ -187,9 +192,8 @@ impl<'a> Schema<'a> {
             ([.., "port"], _) => return Some(if is_text { json!(port(self.kind).to_string()) } else { json!(port(self.kind)) }),
             (["sslmode"] | ["ssl", "mode"], _) => "disable",
             _ if !is_text => return None,
-            ([.., "password" | "passwd" | "pass" | "pwd" | "secret"] | [.., "secret", "key"] | [.., "secret", "access", "key"], _) => {
-                "{password}"
-            }
+            ([.., last], _) if usual_words(&[Kind::Password, Kind::Secret]).contains(last) => "{password}",
+            ([.., "secret", "key"] | [.., "secret", "access", "key"], _) => "{password}",
             ([.., "user" | "username"] | [.., "user", "name"] | [.., "access", "key"] | [.., "access", "key", "id"], _) => "{user}",
             ([.., "database" | "db" | "dbname"] | [.., "database" | "db", "name"], _) => "{database}",
             ([.., "host" | "hostname"], ServerKind::Postgres) => "{host}",
