@@ -77,9 +77,11 @@ impl Gate {
         let here = env::current_dir().context("the current folder cannot be read")?;
         self.reports.iter().try_for_each(ReportFile::check)?;
         let (base, head) = (self.base.clone(), "HEAD".to_owned());
-        let mut compared = Compared { base, head, strict: self.strict, command: self.command(arguments), ..Compared::default() };
+        let mut compared = Compared { base, head, strict: self.strict, ..Compared::default() };
         let done = self.compare(arguments, &here, &mut compared);
         env::set_current_dir(&here).context("the current folder cannot be entered again")?;
+        // Only the rendered charts show which values of `--set` are secrets.
+        compared.command = self.command(arguments);
         // An error gets its reports too, or an older green comment would stay.
         compared.changes.error = done.as_ref().err().map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
         if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (done.is_ok() || format.name != "text")) {

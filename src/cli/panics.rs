@@ -1,7 +1,7 @@
 //! Bugs of ours: a panic is caught, written down with its backtrace, and ends with exit code 70.
 
 use super::output::print_error;
-use crate::steps::Failure;
+use crate::{redact::REDACTED, steps::Failure};
 use std::{
     backtrace::Backtrace,
     env, fs,
@@ -46,7 +46,7 @@ fn report(panic: &PanicHookInfo<'_>) {
     ANY.store(true, Ordering::Relaxed);
     let words = panic.payload_as_str().unwrap_or("a panic without words");
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
-    let arguments: Vec<String> = env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    let arguments = without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
         "redis-conformance {}\nat {at}\n{words}\narguments: {arguments:?}\n\n{}\n",
         env!("CARGO_PKG_VERSION"),
@@ -63,9 +63,25 @@ fn report(panic: &PanicHookInfo<'_>) {
     }
 }
 
+/// The arguments without the values of `--set`. Users attach the file to public bug reports.
+fn without_values(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    let mut follows_flag = false;
+    let shown = |argument: String| {
+        let is_value = std::mem::replace(&mut follows_flag, argument == "--set") || argument.starts_with("--set=");
+        if is_value { REDACTED.to_owned() } else { argument }
+    };
+    arguments.map(shown).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_values_of_charts_are_left_out() {
+        let arguments = ["verify", "--set", "login=a", "--set=login=b", "chart"].map(String::from);
+        assert_eq!(without_values(arguments.into_iter()), ["verify", "--set", REDACTED, REDACTED, "chart"]);
+    }
 
     #[test]
     fn a_panic_is_written_down() {

@@ -1,6 +1,10 @@
 //! What the user says about every Helm chart of a run.
 
-use crate::{config::Config, manifest::ChartOptions, targets::image::cache};
+use crate::{
+    config::Config,
+    manifest::{ChartOptions, redacted_set},
+    targets::image::cache,
+};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug)]
@@ -22,11 +26,7 @@ impl Charts {
 
     /// The same flags as arguments. For a report, secret values are left out.
     pub(crate) fn arguments(&self, is_shown: bool) -> Vec<String> {
-        let shown = |set: &String| {
-            let is_secret = ["pass", "secret", "token", "credential", "key", "@"].iter().any(|word| set.to_lowercase().contains(word));
-            set.split_once('=').filter(|_| is_shown && is_secret).map_or_else(|| set.clone(), |(key, _)| format!("{key}=[redacted]"))
-        };
-        let set = self.set.iter().map(|set| ("--set", shown(set)));
+        let set = self.set.iter().map(|set| ("--set", if is_shown { redacted_set(set) } else { set.clone() }));
         let single =
             [("--version", &self.chart_version), ("--release-name", &self.release_name), ("--release-namespace", &self.release_namespace)];
         let single = single.into_iter().filter_map(|(flag, value)| Some((flag, value.clone()?)));

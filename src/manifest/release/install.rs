@@ -1,6 +1,8 @@
 //! Renders the releases of a set, and remembers which objects each gave and which could not be rendered.
 
-use super::{ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared, values::Searches, variables::Unresolved};
+use super::{
+    ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, given, render::Prepared, values::Searches, variables::Unresolved,
+};
 use crate::{
     manifest::{ManifestError, ManifestSet, Object, Place, Roles, Untested, concern::has_redis_below},
     redact::Redactor,
@@ -53,6 +55,7 @@ impl Installed {
     async fn of(release: &Release, place: Option<Place>) -> Result<(Self, ManifestSet), String> {
         let prepared = Prepared::of(release).await?;
         let set = prepared.install().await?;
+        given::learn(&prepared.set, &set.objects);
         Ok((Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() }, set))
     }
 }
@@ -123,7 +126,10 @@ impl Releases {
     /// Makes the passwords among the values known to a redactor.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         redactor.objects(&self.secrets);
-        self.installed.iter().for_each(|installed| redactor.objects(&installed.prepared.all_values()));
+        for Installed { prepared, .. } in &self.installed {
+            redactor.objects(&prepared.all_values());
+            prepared.set.iter().for_each(|set| set.teach_secrets(redactor));
+        }
     }
 
     /// The user's values with their lines, to which findings point.

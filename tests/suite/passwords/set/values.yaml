@@ -1,0 +1,5 @@
+appendonly: "yes"
+policy: allkeys-lru
+login: ""
+flags: []
+pin: ""
