@@ -30,7 +30,7 @@ pub(super) fn check_host() -> anyhow::Result<()> {
 /// Runs the command of this process in Docker.
 pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
     check_host()?;
-    let (config, what) = (arguments.config()?, &what.selection());
+    let (config, evidence, what) = (arguments.config()?, &what.evidence_root()?, &what.selection());
     let mut container_command =
         ContainerCommand { reads: reads(&config, arguments.config.as_deref(), what), ..ContainerCommand::default() };
     container_command.variables.extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
@@ -48,7 +48,11 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
     if what.reads_standard_input() {
         container_command.input = manifest::standard_input().context("standard input cannot be read")?;
     }
-    let evidence = &what.evidence;
+    if *evidence != what.evidence {
+        let words = &mut container_command.arguments;
+        let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
+        words.splice(end_of_flags..end_of_flags, ["--evidence".into(), evidence.into()]);
+    }
     fs::create_dir_all(evidence)
         .and_then(|()| tempfile::tempfile_in(evidence))
         .with_context(|| format!("evidence cannot be written to {}; name another folder by --evidence", evidence.display()))?;
@@ -97,8 +101,8 @@ fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf>
     all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());
     all.extend(config.clients.iter().flat_map(config::login::ClientConfig::files).cloned());
-    if home::is_checkout(Path::new("")) {
-        all.extend(["features", "k8s"].map(PathBuf::from));
+    if home::is_checkout() {
+        all.extend(home::CHECKOUT.map(PathBuf::from));
     }
     all
 }
