@@ -26,11 +26,14 @@ pub(crate) const DAEMON: Check = Check { name: "docker daemon", purpose: "runs t
 pub(crate) const KIND: Check = Check {
     name: "kind",
     purpose: "creates the cluster for --target kind",
-    run: |host| installed(host, "kind", &["version"], remedy::KIND),
+    run: |host| installed(host, "kind", &["version"], &host.os().install("kind", remedy::KIND)),
 };
 
-pub(crate) const K3D: Check =
-    Check { name: "k3d", purpose: "creates the cluster for --target k3d", run: |host| installed(host, "k3d", &["version"], remedy::K3D) };
+pub(crate) const K3D: Check = Check {
+    name: "k3d",
+    purpose: "creates the cluster for --target k3d",
+    run: |host| installed(host, "k3d", &["version"], &host.os().install("k3d", remedy::K3D)),
+};
 
 pub(crate) const USER_NAMESPACES: Check = Check {
     name: "docker namespaces",

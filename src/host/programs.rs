@@ -1,12 +1,13 @@
 //! Checks of the programs that read manifests: kustomize, Helm and git.
 
-use super::{Check, Host, Status};
+use super::{Check, Failure, Host, Status};
 use crate::remedy;
 
 /// The first kustomize that names the file of each object.
 const OLDEST_KUSTOMIZE: Version = Version(4, 5);
 /// The first Helm with all the flags that charts are rendered with.
 const OLDEST_HELM: Version = Version(3, 13);
+const HELM_VERSION: [&str; 2] = ["version", "--short"];
 
 pub(crate) const KUSTOMIZE: Check =
     Check { name: "kubectl", purpose: "renders kustomizations; kustomize 4.5 or later does that too", run: kustomize };
@@ -41,25 +42,28 @@ impl std::fmt::Display for Version {
 
 /// Whether a program is installed and prints its version. `install` is the command that installs it.
 pub(crate) fn installed(host: &dyn Host, program: &str, arguments: &[&str], install: &str) -> Status {
-    at_least(host, program, arguments, Version(0, 0), install)
-}
-
-fn at_least(host: &dyn Host, program: &str, arguments: &[&str], oldest: Version, install: &str) -> Status {
     let remedy = format!("install it with {install}");
     let Some(path) = host.find(program) else { return Status::fails(format!("{program} is not installed"), remedy) };
-    let (path, output) = (path.display(), host.run(program, arguments));
-    match output.as_deref().map(Version::find) {
-        Ok(Some((version, text))) if version < oldest => {
-            Status::fails(format!("{path} is version {text}, and {oldest} or later is needed"), remedy)
+    match host.run(program, arguments) {
+        Ok(output) => {
+            Status::Works(format!("{} at {}", Version::find(&output).map_or("unknown version", |(_, text)| text), path.display()))
         }
-        Ok(Some((_, text))) => Status::Works(format!("{text} at {path}")),
-        Ok(None) => Status::Works(format!("unknown version at {path}")),
         Err(reason) => Status::fails(reason, remedy),
     }
 }
 
 fn helm(host: &dyn Host) -> Status {
-    at_least(host, "helm", &["version", "--short"], OLDEST_HELM, remedy::HELM)
+    old_helm(host).map_or_else(|| installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM)), Status::Fails)
+}
+
+/// Says so if Helm is too old. Many charts still render with it, so a run asks only after Helm has failed.
+pub(crate) fn old_helm(host: &dyn Host) -> Option<Failure> {
+    let output = host.run("helm", &HELM_VERSION).ok()?;
+    let (_, version) = Version::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;
+    Some(Failure {
+        reason: format!("this is Helm {version}, and {OLDEST_HELM} or later is needed"),
+        remedy: format!("replace it with {}", host.os().install("helm", remedy::NEW_HELM)),
+    })
 }
 
 fn kustomize(host: &dyn Host) -> Status {
@@ -74,7 +78,7 @@ fn kustomize(host: &dyn Host) -> Status {
             Err(reason) => reasons.push(reason.clone()),
         }
     }
-    Status::fails(reasons.join("; "), format!("install it with {}", remedy::KUBECTL))
+    Status::fails(reasons.join("; "), format!("install it with {}", host.os().install("kubectl", remedy::KUBECTL)))
 }
 
 #[cfg(test)]

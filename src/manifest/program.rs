@@ -1,8 +1,12 @@
 //! Runs the programs that render manifests, kustomize and helm; it knows the form of their words and not what they mean.
 
 use super::ManifestError;
-use crate::trust::{self, Environment};
-use std::{ffi::OsStr, path::Path, process::Stdio, time::Duration};
+use crate::{
+    host::{ThisHost, programs::old_helm},
+    trust::{self, Environment},
+};
+use std::{ffi::OsStr, panic::resume_unwind, path::Path, process::Stdio, time::Duration};
+use tokio::{sync::OnceCell, task::spawn_blocking};
 
 /// Such a program may fetch from the network; beyond this it hangs.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -47,10 +51,18 @@ pub(super) async fn run_with(
     let printed = String::from_utf8_lossy(&output.stdout);
     let reason = printed.lines().skip_while(|line| !line.starts_with("...Unable to get an update")).nth(1);
     if !output.status.success() || reason.is_some() {
-        return Ok(Err(words_of(reason.unwrap_or(&errors))));
+        let note = if program.ends_with("helm") { note_on_old_helm().await } else { "" };
+        return Ok(Err(words_of(reason.unwrap_or(&errors)) + note));
     }
     let warnings = errors.lines().map(|line| line.trim_start_matches("# ").trim().to_owned()).filter(|line| !line.is_empty()).collect();
     Ok(Ok(Output { text: printed.into_owned(), warnings }))
+}
+
+/// Empty unless Helm is too old. It is asked once.
+async fn note_on_old_helm() -> &'static str {
+    static NOTE: OnceCell<String> = OnceCell::const_new();
+    let ask = || old_helm(&ThisHost::default()).map(|failure| format!(" ({failure})")).unwrap_or_default();
+    NOTE.get_or_init(|| async { spawn_blocking(ask).await.unwrap_or_else(|error| resume_unwind(error.into_panic())) }).await
 }
 
 /// The program's own words, without what the logger of kubectl puts around them.
