@@ -33,7 +33,13 @@ impl Listing {
             }
         }
         let families: BTreeSet<&String> = tagged.iter().flat_map(|(_, tags)| &tags.of_rules).collect();
-        let is_own = |file: &Path, tags: &IdTags| file.parent() == Some(top) || tags.all.iter().any(|family| families.contains(family));
+        let with_guarantees: BTreeSet<Option<&Path>> =
+            tagged.iter().filter(|(_, tags)| !tags.of_rules.is_empty()).map(|(file, _)| file.parent()).collect();
+        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a misplaced id.
+        let is_own = |file: &Path, tags: &IdTags| {
+            let counted = if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
+            file.parent() == Some(top) || counted.iter().any(|family| families.contains(family))
+        };
         // Without any guarantee, the error for the first file says what it lacks.
         let has_own = tagged.iter().any(|(file, tags)| is_own(file, tags));
         let (own, foreign): (Vec<_>, Vec<_>) = tagged.iter().partition(|(file, tags)| !has_own || is_own(file, tags));
@@ -119,6 +125,8 @@ struct IdTags {
     all: BTreeSet<String>,
     /// Without those on a feature, a scenario or examples, where other suites put ticket numbers.
     of_rules: BTreeSet<String>,
+    /// The same, and also those in lower case.
+    like_rules: BTreeSet<String>,
 }
 
 impl IdTags {
@@ -140,7 +148,10 @@ impl IdTags {
             }
             for tag in line.split(['@', ' ', '\t', ',']).filter(|tag| is_id(&tag.to_uppercase())) {
                 let family = tag.split('-').next().unwrap_or_default().to_uppercase();
-                tags.of_rules.extend((is_on_rule && is_id(tag) && !tickets.contains(tag)).then(|| family.clone()));
+                if is_on_rule && !tickets.contains(tag) {
+                    tags.of_rules.extend(is_id(tag).then(|| family.clone()));
+                    tags.like_rules.insert(family.clone());
+                }
                 tags.all.insert(family);
             }
         }
@@ -170,6 +181,7 @@ mod tests {
 
     const OWN: &str = "Feature: Café\n  @SHOP-1\n  Rule: R\n    Why,\n    and why.\n\n    Scenario: s\n      Then it is\n        \"\"\"\n        a\n        b\n        \"\"\"\n";
     const FOREIGN: &str = "Feature: Login\n  Scenario: s\n    Then it works\n";
+    const ID_ON_A_SCENARIO: &[u8] = b"Feature: F\n  @SHOP-2\n  Scenario: s\n    Then x\n";
 
     /// A folder with `features/a.feature` and these files in `features`.
     fn folder(files: &[(&str, &[u8])]) -> (TempDir, PathBuf) {
@@ -205,6 +217,7 @@ mod tests {
     #[case::empty(b"")]
     #[case::rules(b"Feature: F\n  @smoke\n  Rule: R\n    Scenario: s\n      Then x\n")]
     #[case::tickets(b"@WEB-7\nFeature: F\n  Rule: R\n    @WEB-8 @slow\n    # Why.\n    Scenario: s\n      Then x\n")]
+    #[case::tickets_with_the_prefix_of_the_guarantees(ID_ON_A_SCENARIO)]
     #[case::tickets_in_what_is_no_gherkin(b"Feature: F\n  @WEB-8\n  Scenario: s\n    Then x\n      | a |\n      | a | b |\n  ???\n")]
     #[case::another_language("# language: de\nFunktionalität: F\n  @WEB-8\n  Szenario: s\n    Dann x\n".as_bytes())]
     #[case::a_code_page(b"Fonctionnalit\xe9: F\n  Sc\xe9nario: s\n    Alors x\n")]
@@ -218,13 +231,19 @@ mod tests {
     #[case::no_then(b"Feature: F\n  @DISK-1\n  Rule: R\n    Scenario: s\n      Given x\n")]
     #[case::no_feature(b"@DISK-1\nRule: R\n  Scenario: s\n    Then x\n")]
     #[case::a_misspelt_keyword(b"Feature: F\n  @DISK-1\n  Rul: R\n    Scenario: s\n      Then x\n")]
-    #[case::no_rule(b"Feature: F\n  @SHOP-2\n  Scenario: s\n    Then x\n")]
     #[case::lower_case(b"Feature: F\n  @shop-2\n  Rule: R\n    Scenario: s\n      Then x\n")]
     #[case::a_code_page(b"Feature: Caf\xe9\n  @DISK-1\n  Rule: R\n    Scenario: s\n      Then x\n")]
     fn a_broken_file_that_names_a_guarantee_is_an_error(#[case] content: &[u8]) {
         let (_folder, top) = folder(&[("web/login.feature", FOREIGN.as_bytes()), ("web/disk.feature", content)]);
         let error = Document::read_all(&top).expect_err("it is broken").to_string();
         assert!(error.contains("web/disk.feature"), "{error}");
+    }
+
+    #[test]
+    fn an_id_on_a_scenario_beside_guarantees_is_an_error() {
+        let (_folder, top) = folder(&[("orders/a.feature", OWN.as_bytes()), ("orders/disk.feature", ID_ON_A_SCENARIO)]);
+        let error = Document::read_all(&top).expect_err("it is broken").to_string();
+        assert!(error.contains("orders/disk.feature") && error.contains("outside a Rule"), "{error}");
     }
 
     #[test]
