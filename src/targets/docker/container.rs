@@ -116,7 +116,7 @@ impl Container {
                     }) => {}
                 Ok(_) => there.push(name.as_str()),
                 // It comes from its registry.
-                Err(Refusal::DockerResponseServerError { status_code: 400..=404, .. }) => {}
+                Err(Refusal::DockerResponseServerError { status_code: 400 | 404, .. }) => {}
                 Err(error) => return Err(DockerError::of("to look for an image", error)),
             }
         }
