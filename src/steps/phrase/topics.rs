@@ -76,7 +76,7 @@ static GENERAL: &[Topic] = &[
     ("Master, replicas and Sentinels", &["redis/sentinels.rs"]),
     ("Failover", &["faults/failover.rs"]),
     ("Network faults between Redis and Sentinels", &["faults/partition.rs"]),
-    ("The running Redis: settings, files and process", &["users are kept apart", "redis.rs"]),
+    ("The running Redis: settings, files and process", &["users are kept apart", "redis/mod.rs"]),
     ("Memory and configuration", &["memory limits are enforced", "redis/memory.rs", "redis/settings.rs"]),
     (
         "Volume claims and storage classes",
@@ -90,10 +90,10 @@ static GENERAL: &[Topic] = &[
     ),
     (
         "Contents of the manifests",
-        &["manifests.rs", "manifests/pods.rs", "manifests/exposure.rs", "manifests/secrets.rs", "manifests/kustomization.rs"],
+        &["manifests/mod.rs", "manifests/pods.rs", "manifests/exposure.rs", "manifests/secrets.rs", "manifests/kustomization.rs"],
     ),
     ("Passwords, TLS and network policies", &["access/passwords.rs", "access/tls.rs", "access/visitors.rs", "access/peers.rs"]),
-    ("Runbooks and documented commands", &["runbook.rs", "runbook/"]),
+    ("Runbooks and documented commands", &["runbook/mod.rs", "runbook/"]),
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
 ];
 

@@ -86,9 +86,7 @@ impl DockerError {
         } else {
             static START: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
                 let (start, install) = (Os::THIS.start_docker(), Os::THIS.install_docker());
-                format!(
-                    "Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the address in DOCKER_HOST."
-                )
+                format!("Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the address in DOCKER_HOST.")
             });
             START.as_str()
         };

@@ -186,7 +186,7 @@ fn only_its_owners_import_a_dependency() {
 #[test]
 fn only_wait_sleeps() {
     for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
-        if path == Path::new("src/wait.rs") || path == Path::new("tests/suite/architecture/mod.rs") {
+        if path == Path::new("src/wait/mod.rs") || path == Path::new("tests/suite/architecture/mod.rs") {
             continue;
         }
         for (number, line) in read(&path).lines().enumerate() {
