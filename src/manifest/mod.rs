@@ -1,115 +1,60 @@
 //! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line and column.
 
 pub(crate) mod applications;
-mod build_repair;
-pub(crate) mod compose;
-mod concern;
-mod difference;
-mod edit;
-mod encoding;
-mod error;
-mod expand;
-mod fact;
-mod files;
-mod git;
-pub(crate) mod guard;
-mod helm;
-mod hosts;
-mod image;
-mod index;
-pub(crate) mod inputs;
 pub(crate) mod inventory;
-mod job_libraries;
-#[doc(hidden)]
-pub mod json;
-#[doc(hidden)]
-pub mod kinds;
-mod kustomization;
-mod kustomize;
-mod listing;
-mod load;
-mod meaning;
 mod object;
-mod objects;
-pub(crate) mod operator;
-mod origin;
-mod overlay;
-mod plan;
-#[doc(hidden)]
-pub mod pointer;
-mod prerendered;
-mod program;
-#[doc(hidden)]
-pub mod quantity;
-mod quoted;
-mod refusal;
-mod release;
-mod relevant;
-#[doc(hidden)]
-pub mod roles;
-mod scalar;
-#[doc(hidden)]
-pub mod schema;
-mod secrets;
-#[doc(hidden)]
-pub mod selector;
-mod set;
-mod sources;
-mod stand_in;
-mod tags;
-mod tree;
-mod untested;
-mod workload;
-mod yaml;
+mod redis;
+mod render;
 
-#[doc(hidden)]
-pub use self::{
-    difference::Difference,
-    expand::expand,
-    files::standard_input,
-    image::ImageRef,
-    image::Version,
-    inventory::{Found, find},
-    kustomization::home,
-    kustomize::{kubectl, renderer},
-    objects::is_built_in,
-    quantity::Quantity,
-    refusal::Refusal,
-    release::take_values,
-    relevant::Relevant,
-    roles::Roles,
-    stand_in::{Completed, DISK, LOCAL_PATH, Surroundings, complete},
-    workload::{Container, Workload},
-    yaml::embedded,
+pub use object::error::ManifestError;
+pub(crate) use object::{
+    edit::{Edit, addressed},
+    encoding::decode,
+    expand::expand_within,
+    fact::Source,
+    files::{glob, is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative},
+    guard,
+    image::Family,
+    index::Index,
+    meaning::meaning,
 };
-pub(crate) use build_repair::BuildRepair;
-pub(crate) use concern::{Concern, has_redis_below, mentions_redis};
-pub(crate) use edit::{Edit, addressed};
-pub(crate) use encoding::decode;
-pub use error::ManifestError;
-pub(crate) use expand::expand_within;
-pub(crate) use fact::Source;
-pub(crate) use files::{glob, is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative};
-pub(crate) use image::Family;
-pub(crate) use index::Index;
-pub(crate) use kustomization::neighbourhood;
-pub(crate) use meaning::meaning;
-pub(crate) use release::{
-    Change, ChartOptions, InForce, Listed, Owned, POLICIES, Proven, Releases, SECOND_DOCUMENT, Searches, is_chart_reference, redacted_set,
+pub(crate) use redis::{
+    concern::{Concern, has_redis_below, mentions_redis},
+    operator,
+    relevant::left_alone,
+    stand_in::{provisioners::gives_disks, values::words},
+    tags::Readable,
+    untested::{Untested, partly_unknown, unknowable},
 };
-pub(crate) use relevant::left_alone;
+pub(crate) use render::{
+    build_repair::BuildRepair,
+    compose, inputs,
+    kustomization::neighbourhood,
+    release::{
+        Change, ChartOptions, InForce, Listed, Owned, POLICIES, Proven, Releases, SECOND_DOCUMENT, Searches, is_chart_reference,
+        redacted_set,
+    },
+    sources::sources,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub(crate) use sources::sources;
-pub(crate) use stand_in::{provisioners::gives_disks, values::words};
 use std::{
     collections::BTreeMap,
     fmt,
     path::{Path, PathBuf},
     sync::Arc,
 };
-pub(crate) use tags::Readable;
-pub(crate) use untested::{Untested, partly_unknown, unknowable};
+#[doc(hidden)]
+pub use {
+    self::inventory::Found, self::inventory::find, object::expand::expand, object::files::standard_input, object::image::ImageRef,
+    object::image::Version, object::objects::is_built_in, object::quantity::Quantity, object::refusal::Refusal,
+    object::workload::Container, object::workload::Workload, object::yaml::embedded, redis::difference::Difference,
+    redis::relevant::Relevant, redis::roles::Roles, redis::stand_in::Completed, redis::stand_in::DISK, redis::stand_in::LOCAL_PATH,
+    redis::stand_in::Surroundings, redis::stand_in::complete, render::kustomization::home, render::kustomize::kubectl,
+    render::kustomize::renderer, render::release::take_values,
+};
+#[doc(hidden)]
+pub use {object::json, object::kinds, object::pointer, object::quantity, object::schema, object::selector, redis::roles};
 
 /// The path by which a set is read from standard input.
 #[doc(hidden)]

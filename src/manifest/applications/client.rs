@@ -1,7 +1,7 @@
 //! A container that may use Redis: its settings, and where it may have further ones.
 
 use super::settings::{self, Setting};
-use crate::manifest::{Container, Index, json};
+use crate::manifest::{Container, Index, object::json};
 
 pub(super) struct Client<'c> {
     pub(super) container: &'c Container<'c>,

@@ -10,7 +10,10 @@ use super::{
     settings::Setting,
     upgrade::Outdated,
 };
-use crate::manifest::{ObjectKey, Place, Source, Workload, relevant::leads_to, roles::Redis};
+use crate::manifest::{
+    ObjectKey, Place, Source, Workload,
+    redis::{relevant::leads_to, roles::Redis},
+};
 use serde_json::{Map, Value};
 
 /// Words in the names of Services and variables that are meant for reading.

@@ -2,12 +2,14 @@
 
 use super::settings::is_placeholder;
 use crate::manifest::{
-    Index, Object, ObjectKey, Roles, Source, Workload,
-    compose::{Dns, Lookup, is_loopback},
-    is_built_in, json,
-    relevant::leads_to,
-    roles::{Proxy, Redis, Server},
-    stand_in::nearly::is_nearly,
+    Index, Object, ObjectKey, Roles, Source, Workload, is_built_in,
+    object::json,
+    redis::{
+        relevant::leads_to,
+        roles::{Proxy, Redis, Server},
+        stand_in::nearly::is_nearly,
+    },
+    render::compose::{Dns, Lookup, is_loopback},
 };
 use std::{
     cell::OnceCell,

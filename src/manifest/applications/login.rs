@@ -10,8 +10,8 @@ use super::{
 use crate::{
     manifest::{
         Container, Index, Source, Workload,
-        compose::STAND_IN_PASSWORD,
-        roles::{Config, Redis},
+        redis::roles::{Config, Redis},
+        render::compose::STAND_IN_PASSWORD,
     },
     redact::names::{Kind, usual_words},
 };

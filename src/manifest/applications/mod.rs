@@ -24,8 +24,8 @@ use self::{
 };
 use super::{
     Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Source,
-    compose::{Development, Names},
-    roles::Redis,
+    redis::roles::Redis,
+    render::compose::{Development, Names},
 };
 use crate::redact::Redactor;
 pub(crate) use connection::{Connection, Dial, Via, is_for_readers};

@@ -2,8 +2,7 @@
 
 use crate::manifest::{
     Index, Object, Place, Workload,
-    json::{self, list},
-    selector,
+    object::{json, json::list, selector},
 };
 use serde_json::{Map, Value};
 
@@ -112,7 +111,7 @@ fn not_admitted(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
     let why = format!("NetworkPolicy {} does not admit its pods at port {port}", policy.name());
     let Some((key, value)) = lacking else { return Access::Blocked { why, place: policy.place_of("/spec/ingress") } };
     let place = match client.labels().get(key) {
-        Some(_) => client.object.place_of(&crate::manifest::pointer::join(&format!("{}/metadata/labels", client.template), key)),
+        Some(_) => client.object.place_of(&crate::manifest::object::pointer::join(&format!("{}/metadata/labels", client.template), key)),
         None => policy.place_of("/spec/ingress/0/from"),
     };
     Access::Blocked { why: format!("{why}; it asks for the label {key}: {}", value.as_str().unwrap_or_default()), place }

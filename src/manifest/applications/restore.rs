@@ -1,8 +1,9 @@
 //! Finds the init container or Job that copies a backup into the data directory of a Redis.
 
 use crate::manifest::{
-    Container, Index, Place, Workload, json,
-    roles::{Redis, Volume},
+    Container, Index, Place, Workload,
+    object::json,
+    redis::roles::{Redis, Volume},
 };
 use std::collections::HashMap;
 

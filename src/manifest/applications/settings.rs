@@ -1,6 +1,6 @@
 //! The settings of one container as names and values: its variables, its arguments and its mounted config files.
 
-use crate::manifest::{Container, Index, ObjectKey, Place, Source, job_libraries::DEPENDENCY_FILES, words};
+use crate::manifest::{Container, Index, ObjectKey, Place, Source, redis::job_libraries::DEPENDENCY_FILES, words};
 use std::collections::HashMap;
 
 /// Files with these endings are read as config files. Source code only has fallbacks.

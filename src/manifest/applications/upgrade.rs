@@ -1,7 +1,7 @@
 //! The connections during an upgrade. A container reads its variables once, so a workload that is not restarted keeps the old ones.
 
 use super::{Applications, Connection, Dial, Login};
-use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Source, Workload, json, roles::Variable};
+use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Source, Workload, object::json, redis::roles::Variable};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The end of a connection that still has the settings from before an upgrade.

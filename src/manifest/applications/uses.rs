@@ -8,8 +8,7 @@ use super::{
 };
 use crate::manifest::{
     ObjectKey, Place, Source,
-    job_libraries::{self, JobLibrary},
-    roles::Redis,
+    redis::{job_libraries, job_libraries::JobLibrary, roles::Redis},
     words,
 };
 use serde::{Deserialize, Serialize};

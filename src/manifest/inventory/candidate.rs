@@ -2,15 +2,20 @@
 
 use super::{Deployment, same};
 use crate::manifest::{
-    Index, ManifestError, ManifestSet, Object, Releases, Roles, compose,
-    concern::{has_redis_below, mentions_redis},
-    files,
-    kustomization::Kustomization,
-    load::blocking,
-    plan::{Plan, is_chart},
-    release::{Release, chart_of_values},
-    sources::{sources, sources_of_plan},
-    untested::unknown_servers,
+    Index, ManifestError, ManifestSet, Object, Releases, Roles,
+    object::files,
+    redis::{
+        concern::{has_redis_below, mentions_redis},
+        untested::unknown_servers,
+    },
+    render::{
+        compose,
+        kustomization::Kustomization,
+        load::blocking,
+        plan::{Plan, is_chart},
+        release::{Release, chart_of_values},
+        sources::{sources, sources_of_plan},
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -12,7 +12,7 @@ mod survey;
 mod walk;
 
 use self::{candidate::Role, scan::Scan};
-use super::{ChartOptions, ManifestError, ManifestSet, Releases, Roles, Untested, files, release::Folder};
+use super::{ChartOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files, render::release::Folder};
 pub(crate) use candidate::{Candidate, Kind};
 use futures::{FutureExt as _, StreamExt as _, stream};
 pub(crate) use plain::is_example;
@@ -261,7 +261,7 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
 /// Whether a path is one deployment as it stands, so that nothing below it is searched.
 fn is_one_deployment(path: &Path) -> bool {
     let is_top = path.join(".git").exists() || path.canonicalize().ok() == std::env::current_dir().ok();
-    !path.is_dir() || !is_top && (files::kustomization_in(path).is_some() || super::plan::is_chart(path))
+    !path.is_dir() || !is_top && (files::kustomization_in(path).is_some() || super::render::plan::is_chart(path))
 }
 
 #[cfg(test)]

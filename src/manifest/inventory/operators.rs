@@ -1,7 +1,7 @@
 //! Finds the manifests of an operator in a tree.
 
 use super::walk::walk;
-use crate::manifest::{ManifestError, ManifestSet, Object, files, operator::CRD};
+use crate::manifest::{ManifestError, ManifestSet, Object, object::files, redis::operator::CRD};
 use std::{collections::BTreeSet, path::Path};
 
 /// The objects of the charts, kustomizations and folders below `top` that define the group or give rights to it.

@@ -3,11 +3,15 @@
 use super::{Candidate, Kind, rendered::Rendered};
 use crate::manifest::{
     Index, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
-    concern::{is_about_redis, mentions_redis},
-    files,
-    plan::{Plan, hints_at_redis},
-    sources::declared,
-    untested,
+    object::files,
+    redis::{
+        concern::{is_about_redis, mentions_redis},
+        untested,
+    },
+    render::{
+        plan::{Plan, hints_at_redis},
+        sources::declared,
+    },
 };
 use std::{
     cell::{LazyCell, OnceCell},

@@ -2,9 +2,9 @@
 
 use super::Candidate;
 use crate::manifest::{
-    compose::{self, ServiceNames},
-    concern::mentions_redis,
-    files,
+    object::files,
+    redis::concern::mentions_redis,
+    render::{compose, compose::ServiceNames},
 };
 use std::{
     cmp::Reverse,

@@ -3,10 +3,12 @@
 use super::{Candidate, Kind, candidate::Role};
 use crate::manifest::{
     ChartOptions,
-    files::{self, Tree},
-    kustomization::Kustomization,
-    plan::{hints_at_redis, is_chart, may_lead_to_redis},
-    release::{Declared, chart_of_values, of_kustomization},
+    object::{files, files::Tree},
+    render::{
+        kustomization::Kustomization,
+        plan::{hints_at_redis, is_chart, may_lead_to_redis},
+        release::{Declared, chart_of_values, of_kustomization},
+    },
 };
 use std::{
     collections::BTreeSet,

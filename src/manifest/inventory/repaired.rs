@@ -2,7 +2,7 @@
 
 use super::{Candidate, Deployment, Kind};
 use crate::{
-    manifest::{BuildRepair, Edit, Place, Roles, files},
+    manifest::{BuildRepair, Edit, Place, Roles, object::files},
     trust,
 };
 use std::{

@@ -1,7 +1,9 @@
 //! Decides whether two overlays give the same Redis, so that it runs once.
 
 use super::{Deployment, Kind};
-use crate::manifest::{Index, Object, Roles, Untested, applications::Applications, compose::Development, json::map, roles::Redis};
+use crate::manifest::{
+    Index, Object, Roles, Untested, applications::Applications, object::json::map, redis::roles::Redis, render::compose::Development,
+};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{

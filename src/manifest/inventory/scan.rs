@@ -10,13 +10,15 @@ use super::{
     walk::{Walk, walk},
 };
 use crate::manifest::{
-    ChartOptions, ManifestError, ManifestSet, compose,
-    concern::is_compose,
-    files,
-    plan::{Plan, of_chart},
-    release::{Declared, helmfiles_in, is_helmfile, is_values_file, may_declare},
-    sources::declared,
-    yaml,
+    ChartOptions, ManifestError, ManifestSet,
+    object::{files, yaml},
+    redis::concern::is_compose,
+    render::{
+        compose,
+        plan::{Plan, of_chart},
+        release::{Declared, helmfiles_in, is_helmfile, is_values_file, may_declare},
+        sources::declared,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

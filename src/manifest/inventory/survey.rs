@@ -2,10 +2,13 @@
 
 use super::{Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, projects, scan::Scan, walk::walk, without_bare_charts};
 use crate::manifest::{
-    ManifestError, compose, files,
-    json::{list, text},
-    kustomization::Kustomization,
-    yaml,
+    ManifestError,
+    object::{
+        files,
+        json::{list, text},
+        yaml,
+    },
+    render::{compose, kustomization::Kustomization},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,9 +2,8 @@
 
 use crate::manifest::{
     ManifestError,
-    concern::{is_of_tools, mentions_redis},
-    files::{self, Tree},
-    git,
+    object::{files, files::Tree, git},
+    redis::concern::{is_of_tools, mentions_redis},
 };
 use std::{
     cell::RefCell,

@@ -118,8 +118,8 @@ fn observations_and_checks_do_not_import_what_runs_an_event() {
 fn no_part_of_manifest_imports_itself_through_others() {
     for (folder, prefix, from, to) in [
         ("src/manifest", "manifest::", "load", "release"),
-        ("src/manifest/roles", "roles::", "program", "script"),
-        ("src/manifest/release", "release::", "in_force", "install"),
+        ("src/manifest/redis/roles", "roles::", "program", "script"),
+        ("src/manifest/render/release", "release::", "in_force", "install"),
     ] {
         let graph = imports(folder, &["super::", prefix]);
         assert!(reached(from, &graph).contains(to), "the imports were not read: {graph:?}");

@@ -1,4 +1,4 @@
-//! Refuses objects and changes in the API server's words: what an object must be stands in `src/manifest/refusal/`, what may change in `change`.
+//! Refuses objects and changes in the API server's words: what an object must be stands in `src/manifest/object/refusal/`, what may change in `change`.
 
 mod change;
 pub(super) mod limit_range;

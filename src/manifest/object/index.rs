@@ -1,0 +1,126 @@
+//! Finds objects by name, kind or label without reading the whole set each time.
+
+use super::json::{map, text};
+use crate::manifest::{ManifestSet, Object, ObjectKey, Workload};
+use serde_json::Value;
+use std::collections::HashMap;
+
+/// The label by which a Service selects one pod of a StatefulSet. No template has it.
+pub(in crate::manifest) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+
+/// Kind, namespace and name.
+type Key<'s> = (&'s str, &'s str, &'s str);
+/// Namespace, and the key and value of a label; `None` stands for any labels.
+type Label<'s> = (&'s str, Option<(&'s str, &'s str)>);
+
+/// A set, indexed. Lists are in the order of the set.
+pub(crate) struct Index<'s> {
+    pub(crate) all: &'s ManifestSet,
+    positions: HashMap<Key<'s>, usize>,
+    /// By kind and namespace.
+    kinds: HashMap<(&'s str, &'s str), Vec<&'s Object>>,
+    workloads: HashMap<Label<'s>, Vec<Workload<'s>>>,
+    /// By workload.
+    selectors: HashMap<Key<'s>, Vec<&'s Object>>,
+}
+
+impl<'s> Index<'s> {
+    pub(crate) fn of(all: &'s ManifestSet) -> Self {
+        let count = all.objects.len();
+        let (positions, kinds) = (HashMap::with_capacity(count), HashMap::with_capacity(count));
+        let (workloads, selectors) = (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
+        let mut index = Self { all, positions, kinds, workloads, selectors };
+        for (position, object) in all.objects.iter().enumerate() {
+            let key @ (kind, namespace, _) = object.borrowed_key();
+            index.positions.entry(key).or_insert(position);
+            index.kinds.entry((kind, namespace)).or_default().push(object);
+            let Some(workload) = Workload::of(object) else { continue };
+            let labels = workload.labels().iter().filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
+            for label in labels.map(Some).chain([None]) {
+                index.workloads.entry((namespace, label)).or_default().push(workload);
+            }
+        }
+        for object in all.objects.iter().filter(|object| matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy")) {
+            let mut selected: Vec<Key<'s>> = index.candidates(object).iter().map(|workload| workload.object.borrowed_key()).collect();
+            selected.dedup();
+            selected.into_iter().for_each(|workload| index.selectors.entry(workload).or_default().push(object));
+        }
+        index
+    }
+
+    pub(in crate::manifest) fn position(&self, kind: &str, namespace: &str, name: &str) -> Option<usize> {
+        self.positions.get(&(kind, namespace, name)).copied()
+    }
+
+    pub(crate) fn named(&self, kind: &str, namespace: &str, name: &str) -> Option<&'s Object> {
+        self.all.objects.get(self.position(kind, namespace, name)?)
+    }
+
+    pub(crate) fn get(&self, key: &ObjectKey) -> Option<&'s Object> {
+        self.named(&key.kind, &key.namespace, &key.name)
+    }
+
+    /// The objects beside `of` that a value names, given their kinds and the pointers to their names.
+    pub(in crate::manifest) fn referred_to(&self, of: &Object, value: &Value, names: &[(&str, &str)]) -> impl Iterator<Item = &'s Object> {
+        names
+            .iter()
+            .filter(|(_, name)| !text(value, name).is_empty())
+            .filter_map(|(kind, name)| self.named(kind, of.namespace(), text(value, name)))
+    }
+
+    pub(crate) fn of_kind<'i>(&'i self, kind: &'i str, namespace: &'i str) -> &'i [&'i Object] {
+        self.kinds.get(&(kind, namespace)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The workloads that a Service, budget or policy may select: those with the rarest label that it asks for.
+    pub(crate) fn candidates(&self, selector: &'s Object) -> &[Workload<'s>] {
+        let pointer = match selector.kind() {
+            "Service" if map(&selector.json, "/spec/selector").is_empty() => return &[],
+            "Service" => "/spec/selector",
+            "NetworkPolicy" => "/spec/podSelector/matchLabels",
+            _ => "/spec/selector/matchLabels",
+        };
+        let wanted = map(&selector.json, pointer).iter().filter(|(name, _)| *name != POD_NAME);
+        let labels = wanted.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))).map(Some).chain([None]);
+        let with = |label| self.workloads.get(&(selector.namespace(), label)).map_or(&[][..], Vec::as_slice);
+        labels.map(with).min_by_key(|workloads| workloads.len()).unwrap_or_default()
+    }
+
+    /// The objects of a kind that have the workload among their [`Self::candidates`].
+    pub(in crate::manifest) fn selectors<'i>(
+        &'i self,
+        kind: &'i str,
+        workload: &Workload<'i>,
+    ) -> impl Iterator<Item = &'i Object> + use<'i> {
+        let all: &[&Object] = self.selectors.get(&workload.object.borrowed_key()).map_or(&[], Vec::as_slice);
+        all.iter().copied().filter(move |object| object.kind() == kind)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::object::selector;
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    proptest! {
+        #![proptest_config(crate::seeded(256))]
+
+        #[test]
+        fn no_service_that_selects_a_workload_is_missed(objects in prop::collection::vec(("[ab]", prop::collection::btree_map("[xyz]", "[12]", 0..3)), 0..12)) {
+            let mut set = ManifestSet::default();
+            for (number, (namespace, labels)) in objects.iter().enumerate() {
+                let metadata = json!({ "name": number.to_string(), "namespace": namespace, "labels": labels });
+                set.add(json!({ "kind": if number % 2 == 0 { "Pod" } else { "Service" }, "metadata": metadata, "spec": { "selector": labels } }));
+            }
+            let index = Index::of(&set);
+            for pod in set.workloads() {
+                let selects = |service: &&Object| selector::selects(&service.json["spec"]["selector"], pod.labels());
+                let near = set.of_kind("Service").filter(|service| service.namespace() == pod.object.namespace());
+                let expected: Vec<_> = near.filter(selects).map(Object::name).collect();
+                prop_assert_eq!(index.selectors("Service", &pod).filter(selects).map(Object::name).collect::<Vec<_>>(), expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Finds the Redis in a set of objects: who is who, which objects it needs, and stand-ins for what the files lack.
+
+pub(super) mod concern;
+pub(super) mod difference;
+pub(super) mod job_libraries;
+pub(crate) mod operator;
+pub(super) mod relevant;
+pub mod roles;
+pub(super) mod stand_in;
+pub(super) mod tags;
+pub(super) mod untested;

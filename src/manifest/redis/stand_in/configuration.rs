@@ -1,0 +1,127 @@
+//! Makes the Secrets and ConfigMaps that containers ask for and no file holds.
+
+use super::{
+    Draft, makers,
+    makers::Maker,
+    nearly::is_nearly,
+    references::{self, Reference},
+    spots,
+    values::{Address, Meaning, meaning, word},
+};
+use crate::manifest::{ObjectKey, Place, object::json::map};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What is asked of an object.
+#[derive(Default)]
+struct Asked {
+    places: Vec<Place>,
+    /// Entry → what it means.
+    entries: BTreeMap<String, Meaning>,
+}
+
+/// Makes each object that is asked for and in no file; one that is in a file and lacks an entry is the team's own.
+pub(super) fn complete(draft: &mut Draft<'_>) {
+    let references: Vec<Reference> = draft.set.workloads().flat_map(|workload| references::of(draft, &workload)).collect();
+    let mut missing: BTreeMap<ObjectKey, Asked> = BTreeMap::new();
+    let mut doubted = BTreeSet::new();
+    for reference in references {
+        let Reference { to, entry, variable, place } = reference;
+        if draft.get(&to).is_some() {
+            let slip =
+                entry.filter(|entry| !references::holds(draft, &to, entry)).and_then(|entry| Some((nearly(draft, &to, &entry)?, entry)));
+            if let Some((meant, entry)) = slip
+                && doubted.insert((to.clone(), entry.clone()))
+            {
+                let at = spots([&place]);
+                draft.remark(format!("{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing error?", to.kind, to.name));
+            }
+            continue;
+        }
+        // Each namespace of a cluster has this one.
+        if to.name == "kube-root-ca.crt" || to.name.is_empty() {
+            continue;
+        }
+        let asked = missing.entry(to).or_default();
+        asked.places.push(place);
+        if let Some(entry) = entry {
+            let meaning = meaning(&entry, &variable);
+            let known = asked.entries.entry(entry).or_insert(meaning);
+            if *known == Meaning::Word {
+                *known = meaning;
+            }
+        }
+    }
+    if missing.is_empty() {
+        return;
+    }
+    let makers = makers::of(draft);
+    let mut addresses: BTreeMap<String, Option<Address>> = BTreeMap::new();
+    for (key, mut asked) in missing {
+        let Some(place) = asked.places.first().cloned() else { continue };
+        let maker = makers.get(&key);
+        if let Some(maker) = maker {
+            if maker.is_complete {
+                asked.entries.retain(|entry, _| maker.entries.contains(entry));
+            }
+            for entry in &maker.entries {
+                asked.entries.entry(entry.clone()).or_insert_with(|| meaning(entry, ""));
+            }
+        } else if is_slip_for_made(draft, &key, &makers, &place) || draft.is_typing_error(&key.kind, &key.namespace, &key.name, &place) {
+            continue;
+        }
+        let needs_address = asked.entries.values().any(|meaning| !matches!(meaning, Meaning::File | Meaning::Word));
+        let address = if needs_address {
+            addresses.entry(key.namespace.clone()).or_insert_with(|| Address::of(&draft.set, &key.namespace)).as_ref()
+        } else {
+            None
+        };
+        make(draft, &key, &asked, maker, address);
+    }
+}
+
+/// The entry of an object that was most likely meant.
+fn nearly(draft: &Draft<'_>, of: &ObjectKey, entry: &str) -> Option<String> {
+    let object = draft.get(of)?;
+    let mut names = ["/data", "/stringData", "/binaryData"].into_iter().flat_map(|field| map(&object.json, field).keys());
+    names.find(|name| is_nearly(name, entry)).cloned()
+}
+
+/// Whether the name is a slip for one that an operator would make.
+fn is_slip_for_made(draft: &mut Draft<'_>, key: &ObjectKey, makers: &BTreeMap<ObjectKey, Maker>, place: &Place) -> bool {
+    let same = |made: &&ObjectKey| made.kind == key.kind && made.namespace == key.namespace && is_nearly(&made.name, &key.name);
+    let Some(meant) = makers.keys().find(same) else { return false };
+    draft.remark(format!("{} asks for {} {}, which is in no file; {} is: a typing error?", spots([place]), key.kind, key.name, meant.name));
+    true
+}
+
+fn make(draft: &mut Draft<'_>, key: &ObjectKey, asked: &Asked, maker: Option<&Maker>, address: Option<&Address>) {
+    let mut random = false;
+    let mut data = Map::new();
+    for (entry, meaning) in &asked.entries {
+        let value = match meaning {
+            Meaning::File => String::new(),
+            Meaning::Word => word(key, entry),
+            _ => address.map_or_else(|| word(key, entry), |address| address.value(*meaning, &key.namespace)),
+        };
+        random |= value == word(key, entry);
+        data.insert(entry.clone(), if key.kind == "Secret" { STANDARD.encode(value) } else { value }.into());
+    }
+    let values = match (random, data.is_empty()) {
+        (true, _) => " with random values",
+        (false, true) => ", empty",
+        (false, false) => "",
+    };
+    let at = spots(&asked.places);
+    let (words, place) = match maker.map(|maker| &draft.set.objects[maker.index]) {
+        Some(maker) => {
+            let by = format!("{} {} ({})", maker.kind(), maker.name(), spots([&maker.place]));
+            (format!("{key} is in no file ({at}), and nothing here carries out {by}: made for this run{values}"), maker.place.clone())
+        }
+        None => (format!("{key} is in no file ({at}): made for this run{values}"), asked.places.first().cloned().unwrap_or_default()),
+    };
+    draft.remark(words);
+    let metadata = json!({ "name": key.name, "namespace": key.namespace });
+    draft.make(json!({ "apiVersion": "v1", "kind": key.kind, "metadata": metadata, "data": Value::Object(data) }), place);
+}

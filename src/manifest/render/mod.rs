@@ -1,0 +1,21 @@
+//! Turns a path into objects: plain YAML, kustomize, Helm, Flux, Argo CD, helmfile and Compose.
+
+pub(super) mod build_repair;
+pub(crate) mod compose;
+pub(super) mod helm;
+pub(super) mod hosts;
+pub(crate) mod inputs;
+pub(super) mod kustomization;
+pub(super) mod kustomize;
+pub(super) mod listing;
+pub(super) mod load;
+pub(super) mod origin;
+pub(super) mod overlay;
+pub(super) mod plan;
+pub(super) mod prerendered;
+pub(super) mod program;
+pub(super) mod quoted;
+pub(super) mod release;
+pub(super) mod secrets;
+pub(super) mod set;
+pub(super) mod sources;

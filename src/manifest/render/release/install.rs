@@ -1,0 +1,220 @@
+//! Renders the releases of a set, and remembers which objects each gave and which could not be rendered.
+
+use super::{
+    ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, given, render::Prepared, values::Searches, variables::Unresolved,
+};
+use crate::{
+    manifest::{ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below},
+    redact::Redactor,
+};
+use futures::{StreamExt as _, stream};
+use std::{collections::BTreeSet, path::PathBuf};
+use tokio::sync::Mutex;
+
+/// Releases that are pulled and rendered at the same time.
+const AT_ONCE: usize = 8;
+
+/// What became of the releases of a set.
+#[derive(Debug, Default)]
+pub(crate) struct Releases {
+    /// The build errors of the set, if it is from a repaired copy.
+    pub(crate) repaired: Vec<crate::manifest::BuildRepair>,
+    pub(super) installed: Vec<Installed>,
+    /// The releases and other things that may be a Redis and cannot run.
+    pub(crate) untested: Vec<Untested>,
+    /// Releases that cannot be rendered and mention no Redis.
+    pub(crate) left_out: Vec<Untested>,
+    /// Also those that are not selected.
+    pub(crate) declared: BTreeSet<Listed>,
+    pub(crate) owned: Vec<Owned>,
+    /// The charts and values files of the tree that declared releases use.
+    pub(crate) used: BTreeSet<PathBuf>,
+    /// The kustomizations, charts and files that were read for the folders of declared releases.
+    pub(in crate::manifest) followed: BTreeSet<PathBuf>,
+    /// The other files that declarations refer to.
+    pub(in crate::manifest) referred: BTreeSet<PathBuf>,
+    /// The folders that could not be read for their release, each with its subject.
+    pub(in crate::manifest) unread: Vec<(Folder, String)>,
+    /// The declared folders that name no Redis, and were not read.
+    pub(in crate::manifest) skipped: Vec<Folder>,
+    pub(in crate::manifest) unresolved: Unresolved,
+    /// The Secrets whose values Flux substitutes.
+    secrets: Vec<serde_json::Value>,
+}
+
+#[derive(Debug)]
+pub(super) struct Installed {
+    pub(super) prepared: Prepared,
+    pub(super) objects: Vec<Object>,
+    /// The line that declares it.
+    pub(super) place: Option<Place>,
+    pub(super) searches: Mutex<Searches>,
+}
+
+impl Installed {
+    async fn of(release: &Release, place: Option<Place>) -> Result<(Self, ManifestSet), String> {
+        let prepared = Prepared::of(release).await?;
+        let set = prepared.install().await?;
+        given::learn(&prepared.set, &set.objects);
+        Ok((Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() }, set))
+    }
+}
+
+impl Declared {
+    /// `is_within_selected`: a release that `--release` names leads to it.
+    pub(in crate::manifest) fn is_selected(&self, is_within_selected: bool) -> bool {
+        let ChartOptions { only, rendered, .. } = ChartOptions::current();
+        let has = |names: &[String]| names.is_empty() || names.contains(&self.name);
+        (is_within_selected || has(&only)) && has(&rendered)
+    }
+}
+
+impl Releases {
+    /// The files of the folders that are applied and were not read.
+    pub(crate) fn skipped_files(&self) -> impl Iterator<Item = PathBuf> {
+        self.skipped.iter().flat_map(Folder::files)
+    }
+
+    /// Renders a chart that no file declares.
+    pub(in crate::manifest) async fn install(&mut self, release: &Release) -> Result<ManifestSet, String> {
+        let (installed, set) = Installed::of(release, None).await?;
+        self.installed.push(installed);
+        Ok(set)
+    }
+
+    pub(in crate::manifest) fn append(&mut self, mut other: Self) {
+        self.installed.append(&mut other.installed);
+        self.untested.append(&mut other.untested);
+        self.left_out.append(&mut other.left_out);
+        self.declared.append(&mut other.declared);
+        self.owned.append(&mut other.owned);
+        self.used.append(&mut other.used);
+        self.followed.append(&mut other.followed);
+        self.unread.append(&mut other.unread);
+        self.referred.append(&mut other.referred);
+        self.skipped.append(&mut other.skipped);
+        self.unresolved.append(&mut other.unresolved);
+        self.secrets.append(&mut other.secrets);
+    }
+
+    /// Fills in the Flux variables of a folder.
+    pub(in crate::manifest) fn substitute(&mut self, folder: &Folder, objects: &mut [Object]) -> Result<(), ManifestError> {
+        self.secrets.extend_from_slice(&folder.variables.secrets);
+        objects.iter_mut().try_for_each(|object| {
+            folder.variables.substitute(object, &mut self.unresolved).map_err(|refused| refused.at(object.place.clone()))
+        })
+    }
+
+    /// How many charts were rendered.
+    pub(in crate::manifest) fn count(&self) -> usize {
+        self.installed.len()
+    }
+
+    /// The objects of each chart after the first `known` ones that has a wanted object. Those of a pulled chart are placed on its
+    /// declaration, from where their paths are resolved.
+    pub(in crate::manifest) fn rendered_after(&self, known: usize, is_wanted: fn(&Object) -> bool) -> Vec<Vec<Object>> {
+        let placed = |installed: &Installed| {
+            let in_tree = |object: &Object| match installed.place.as_ref().filter(|_| !object.place.file.is_file()) {
+                Some(place) => Object::made(object.json.clone(), place.clone()),
+                None => object.clone(),
+            };
+            installed.objects.iter().map(in_tree).collect()
+        };
+        self.installed[known..].iter().filter(|installed| installed.objects.iter().any(is_wanted)).map(placed).collect()
+    }
+
+    /// Makes the passwords among the values known to a redactor.
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+        redactor.objects(&self.secrets);
+        for Installed { prepared, .. } in &self.installed {
+            redactor.objects(&prepared.all_values());
+            prepared.set.iter().for_each(|set| set.teach_secrets(redactor));
+        }
+    }
+
+    /// The user's values with their lines, to which findings point.
+    pub(crate) fn values_text(&self) -> String {
+        self.installed
+            .iter()
+            .map(|Installed { prepared, place, .. }| format!("{:?}", (&prepared.values, &prepared.set, place)))
+            .collect::<Vec<_>>()
+            .concat()
+    }
+
+    /// Adds the declared charts to `all`. `beside` has the other objects of their set.
+    pub(in crate::manifest) async fn install_declared(&mut self, declared: &[&Declared], beside: &[Object], all: &mut ManifestSet) {
+        let render = |index: usize| async move {
+            match &declared[index].installs {
+                Ok(Installs::Chart(release)) => Some(Installed::of(release, Some(declared[index].place.clone())).await),
+                Ok(Installs::Manifests(..)) => None,
+                Err(reason) => Some(Err(reason.clone())),
+            }
+        };
+        let results: Vec<_> = stream::iter(0..declared.len()).map(render).buffered(AT_ONCE).collect().await;
+        for (declared, result) in declared.iter().zip(results) {
+            match result.map(|result| result.and_then(|(installed, set)| Ok((installed, Self::without_clash(set, all)?)))) {
+                Some(Ok((installed, set))) => {
+                    self.installed.push(installed);
+                    self.owned.extend(declared.owned(&set.objects, &[]));
+                    all.append(set);
+                }
+                Some(Err(reason)) => self.leave_out(declared, beside, &reason, all),
+                None => {}
+            }
+        }
+    }
+
+    pub(in crate::manifest) fn leave_out_folder(
+        &mut self,
+        declared: &Declared,
+        folder: &Folder,
+        beside: &[Object],
+        reason: &str,
+        set: &mut ManifestSet,
+    ) {
+        let remedy = if folder.overlay.is_empty() || reason.contains("; ") {
+            ""
+        } else {
+            "; correct the folder or what this declaration changes in it"
+        };
+        self.unread.push((folder.clone(), declared.subject()));
+        self.leave_out(declared, beside, &format!("{reason}{remedy}"), set);
+    }
+
+    /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as a remark.
+    pub(in crate::manifest) fn leave_out(&mut self, declared: &Declared, beside: &[Object], reason: &str, set: &mut ManifestSet) {
+        let (subject, place) = (declared.subject(), declared.place.clone());
+        let untested = Untested {
+            needs_operator: false,
+            subject: subject.clone(),
+            place: place.clone(),
+            reason: reason.into(),
+            fingerprint: declared.fingerprint(beside),
+        };
+        let mut paths = declared.paths().into_iter().chain(declared.folder().into_iter().flat_map(Folder::files));
+        if declared.suggests_redis || reason.contains(CLASH) || paths.any(|path| has_redis_below(&path)) {
+            self.untested.push(untested);
+        } else {
+            self.left_out.push(untested);
+            set.remark(place, format!("{subject} mentions no Redis and is left out: {reason}"));
+        }
+    }
+
+    pub(crate) fn has_clash(&self) -> bool {
+        self.untested.iter().any(|one| one.reason.contains(CLASH))
+    }
+
+    /// Refuses a release whose Redis would replace another one, as with two environments in one folder.
+    pub(in crate::manifest) fn without_clash(set: ManifestSet, earlier: &ManifestSet) -> Result<ManifestSet, String> {
+        let mut workloads = Roles::of(&set).redis.into_iter().map(|redis| redis.server.id.workload);
+        let is_taken = |key: &_| {
+            earlier.get(key).is_some() && set.objects.iter().any(|new| earlier.get(&new.key()).is_none_or(|old| old.json != new.json))
+        };
+        match workloads.find(is_taken) {
+            Some(key) => Err(format!("{CLASH} {} {}; test this file or its folder by itself", key.kind, key.name)),
+            None => Ok(set),
+        }
+    }
+}
+
+const CLASH: &str = "another release has the same";

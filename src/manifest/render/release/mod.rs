@@ -1,0 +1,248 @@
+//! Helm releases: what the command line, Flux, Argo CD, helmfile and kustomize declare, and the objects that Helm makes of it.
+
+mod argo;
+mod budget;
+mod calls;
+mod chart;
+mod declared;
+mod fetch;
+mod flux;
+mod folder;
+mod given;
+mod helmfile;
+mod in_force;
+mod install;
+mod kustomize;
+mod ownership;
+mod post_render;
+mod probe;
+mod random;
+mod render;
+mod repository;
+mod revision;
+mod source_ignore;
+mod upgrade;
+mod values;
+mod variables;
+
+use super::overlay::Overlay;
+pub(in crate::manifest) use crate::manifest::redis::concern::may_declare;
+use crate::manifest::{
+    Place,
+    object::{files, yaml},
+};
+pub(in crate::manifest) use declared::{Declared, Installs, declarations};
+pub(crate) use declared::{Listed, POLICIES};
+pub(in crate::manifest) use folder::{Folder, Tool};
+pub(crate) use given::redacted_set;
+pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
+pub(crate) use in_force::InForce;
+pub(crate) use install::Releases;
+pub(in crate::manifest) use kustomize::read as of_kustomization;
+pub(crate) use ownership::Owned;
+pub(crate) use render::SECOND_DOCUMENT;
+pub(in crate::manifest) use repository::files_with_variables;
+pub(in crate::manifest) use source_ignore::SOURCE_IGNORE;
+use std::{
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+pub(crate) use values::{Change, Proven, Searches};
+use values::{Set, Values};
+
+/// Subfolders of a chart with one values file per environment.
+const ENVIRONMENTS: [&str; 4] = ["values", "env", "envs", "environments"];
+
+/// What the command line says about every release of the run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ChartOptions {
+    pub(crate) values: Vec<PathBuf>,
+    pub(crate) set: Vec<String>,
+    /// These three are for a chart that no file declares.
+    pub(crate) version: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) namespace: Option<String>,
+    /// The declared releases to render; all if empty.
+    pub(crate) only: Vec<String>,
+    /// The same for `gate`, which also names those within a release.
+    pub(crate) rendered: Vec<String>,
+    /// Manifests that may hold the ConfigMaps and Secrets of `valuesFrom`.
+    pub(crate) with: Vec<PathBuf>,
+    pub(crate) offline: bool,
+    /// Where pulled charts are kept.
+    pub(crate) cache: Option<PathBuf>,
+}
+
+static OPTIONS: Mutex<Option<ChartOptions>> = Mutex::new(None);
+
+impl ChartOptions {
+    /// Applies them to the charts that are rendered from now on.
+    pub(crate) fn apply(self) {
+        *OPTIONS.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
+    }
+
+    /// The files from which a chart that no file declares takes its values.
+    pub(in crate::manifest) fn values_files(chart: &Path) -> Vec<PathBuf> {
+        std::iter::once(chart.join("values.yaml")).chain(Self::current().values).collect()
+    }
+
+    /// Those of `--values`.
+    pub(in crate::manifest) fn given_values() -> Vec<PathBuf> {
+        Self::current().values
+    }
+
+    pub(in crate::manifest) fn has_values() -> bool {
+        !Self::current().values.is_empty()
+    }
+
+    /// Whether `--with` names any.
+    pub(in crate::manifest) fn has_other_files() -> bool {
+        !Self::current().with.is_empty()
+    }
+
+    pub(in crate::manifest) fn selects_releases() -> bool {
+        !Self::current().only.is_empty() || !Self::current().rendered.is_empty()
+    }
+
+    fn current() -> Self {
+        OPTIONS.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
+    }
+}
+
+/// Takes the files that replace values of the charts that are rendered from now on.
+pub fn take_values(files: &[PathBuf]) {
+    ChartOptions { values: files.to_vec(), ..ChartOptions::current() }.apply();
+}
+
+/// A chart with its values.
+#[derive(Clone, Debug)]
+pub(in crate::manifest) struct Release {
+    /// Default: the chart's name.
+    name: Option<String>,
+    namespace: Option<String>,
+    source: Source,
+    /// Later ones override earlier ones.
+    values: Vec<Values>,
+    /// They override all `values`.
+    set: Vec<Set>,
+    /// The first of `values` take the place of the chart's `values.yaml`.
+    replaces_defaults: bool,
+    /// Its tool applies what `helm template` prints, so an installation and an upgrade are alike.
+    is_templated: bool,
+    /// Its tool is told to leave Secrets as they are in the cluster.
+    keeps_secrets: bool,
+    post_renderers: Vec<Overlay>,
+}
+
+/// Where a chart is.
+#[derive(Clone, Debug)]
+enum Source {
+    /// A folder or an archive.
+    Local(PathBuf),
+    Remote(Remote),
+}
+
+#[derive(Clone, Debug, Default)]
+struct Remote {
+    /// A URL, or a name from `helm repo list`.
+    repository: String,
+    name: String,
+    /// A version or a range; empty for the newest.
+    version: String,
+    /// The OCI registry has no TLS.
+    plain_http: bool,
+}
+
+impl Remote {
+    /// The chart that the last part of a reference names.
+    fn at(reference: &str, version: &str) -> Self {
+        let (repository, name) = reference.rsplit_once('/').unwrap_or(("", reference));
+        Self { repository: repository.into(), name: name.into(), version: version.into(), plain_http: false }
+    }
+}
+
+/// Whether Helm would fetch a chart for a name that is no path. `repo/chart` is one if it has a version or Helm knows the repository.
+pub(crate) fn is_chart_reference(name: &str, has_version: bool) -> bool {
+    let is_in_repository = |(repository, chart): (&str, &str)| {
+        !chart.contains('/') && !repository.is_empty() && !Path::new(repository).exists() && (has_version || fetch::knows(repository))
+    };
+    ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) || name.split_once('/').is_some_and(is_in_repository)
+}
+
+/// Whether the name or the folder of a file says that it holds values for a chart.
+pub(in crate::manifest) fn is_values_file(file: &Path) -> bool {
+    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+    stem.split(['-', '.', '_']).any(|word| word == "values")
+        || file.with_file_name("").ends_with("values")
+        || chart_of_values(file).is_some()
+}
+
+/// The chart for which a file has the values of one environment, such as `values-prod.yaml` or `envs/prod.yaml`.
+pub(in crate::manifest) fn chart_of_values(file: &Path) -> Option<&Path> {
+    let (folder, stem) = (file.parent().filter(|_| files::is_manifest_name(file))?, file.file_stem()?.to_string_lossy());
+    let is_values = stem != "values" && stem != "values.schema" && stem.split(['-', '.', '_']).any(|word| word == "values");
+    let chart =
+        if ENVIRONMENTS.iter().any(|name| folder.ends_with(name)) { folder.parent()? } else { Some(folder).filter(|_| is_values)? };
+    let is_manifest =
+        || files::read_text(file).ok().and_then(|text| yaml::embedded(&text)).is_some_and(|json| json["apiVersion"].is_string());
+    (chart.join("Chart.yaml").is_file() && !is_manifest()).then_some(chart)
+}
+
+impl Release {
+    fn of(source: Source) -> Self {
+        Self {
+            name: None,
+            namespace: None,
+            source,
+            values: Vec::new(),
+            set: Vec::new(),
+            replaces_defaults: false,
+            is_templated: false,
+            keeps_secrets: false,
+            post_renderers: Vec::new(),
+        }
+    }
+
+    /// The release of a chart that no file declares.
+    fn undeclared(source: Source) -> Self {
+        let ChartOptions { name, namespace, .. } = ChartOptions::current();
+        Self { name, namespace, ..Self::of(source) }
+    }
+
+    pub(in crate::manifest) fn of_folder(chart: &Path) -> Self {
+        Self::undeclared(Source::Local(chart.to_owned()))
+    }
+
+    /// The release that a path names by itself: a remote chart, an archive, or a chart with the values of one environment.
+    pub(in crate::manifest) fn named(path: &Path) -> Option<Self> {
+        let (name, version) = (path.to_str()?, ChartOptions::current().version);
+        if let Some(chart) = chart_of_values(path).filter(|_| path.is_file()) {
+            return Some(Self { values: vec![Values::File(path.to_owned())], ..Self::of_folder(chart) });
+        } else if path.is_file() && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end)) {
+            return Some(Self::of_folder(path));
+        }
+        let is_remote = !path.exists() && is_chart_reference(name, version.is_some());
+        is_remote.then(|| Self::undeclared(Source::Remote(Remote::at(name, &version.unwrap_or_default()))))
+    }
+
+    /// Its chart, if that is in the tree, and its values files.
+    pub(in crate::manifest) fn paths(&self) -> impl Iterator<Item = PathBuf> {
+        let chart = if let Source::Local(path) = &self.source { chart::folders(path) } else { Vec::new() };
+        let values = self.values.iter().filter_map(|values| match (values, &self.source) {
+            (Values::File(file), _) => Some(file.clone()),
+            (Values::Inline(object), _) => Some(object.place.file.to_path_buf()),
+            (Values::OfChart(file), Source::Local(chart)) => Some(chart.join(file)),
+            (Values::OfChart(_), Source::Remote(_)) => None,
+        });
+        chart.into_iter().chain(values).map(|path| files::normal(&path))
+    }
+
+    /// Where an error about an undeclared chart points to.
+    pub(in crate::manifest) fn place(&self) -> Place {
+        Place::of_file(match &self.source {
+            Source::Local(path) if path.is_file() => files::normal(path),
+            Source::Local(path) => files::normal(&path.join("Chart.yaml")),
+            Source::Remote(remote) => remote.name.clone().into(),
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! Collects what can name the passwords of a set: its objects, and the Helm values and Compose variables that they were rendered from.
+
+use crate::{
+    manifest::{
+        ChartOptions, ManifestSet,
+        object::{files, yaml},
+    },
+    redact::Redactor,
+};
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, env, path::Path};
+
+impl ManifestSet {
+    /// Makes the passwords of the set known to a redactor.
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+        let folders: BTreeSet<&Path> = self.objects.iter().flat_map(|object| object.place.file.ancestors().skip(1)).collect();
+        let charts = folders.into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
+        // A file that cannot be read gave the set no value.
+        let values = charts.flat_map(ChartOptions::values_files).filter_map(|file| yaml::embedded(&files::read_text(&file).ok()?));
+        let inputs: Vec<Value> = values.chain(self.compose_inputs()).collect();
+        redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
+    }
+
+    /// The Compose files as they are written, with their variables. The objects have only what Compose left of `pa$sword`.
+    pub(crate) fn compose_inputs(&self) -> Vec<Value> {
+        let of_compose = self.objects.iter().filter(|object| object.is_of_compose());
+        let files: BTreeSet<&Path> = of_compose.flat_map(|object| object.env_files().chain([object.place.file.as_path()])).collect();
+        files.into_iter().filter(|file| file.is_file()).map(compose_variables).collect()
+    }
+}
+
+/// The text of a Compose file and of its `.env`, and the environment variables that the file names.
+fn compose_variables(file: &Path) -> Value {
+    let [text, dotenv] = [file, &file.with_file_name(".env")].map(|file| files::read_text(file).unwrap_or_default());
+    let after_signs = text.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
+    let names = after_signs.filter_map(|rest| rest.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next());
+    let environment: Value = names.filter_map(|name| Some((name, env::var(name).ok()?))).collect();
+    json!({"file": text, "env": dotenv, "environment": environment})
+}
