@@ -32,7 +32,7 @@ fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> 
 /// The doc comment of each step function, with the file and line of its attribute: by these the register of steps knows it.
 fn explanations(root: &Path) -> io::Result<String> {
     let mut table = String::from("&[\n");
-    for file in inputs(root, &["src/steps", "src/systems"])? {
+    for file in inputs(root, &["src/scenario/steps", "src/systems"])? {
         let name = file.strip_prefix(root).map_err(io::Error::other)?;
         let text = fs::read_to_string(&file)?;
         let mut explanation = Vec::new();

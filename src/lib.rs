@@ -15,56 +15,26 @@ extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
 pub use cli::cargo_test::cargo_test;
 use cucumber_rs::{Parameter, Step, World, feature, gherkin, given, step, tag, then, when};
-use steps::codegen;
+use scenario::steps::codegen;
 
-mod built_in;
-#[doc(hidden)]
-pub mod case;
+mod base;
 pub mod cli;
+mod compare;
 mod compat;
 #[doc(hidden)]
 pub mod config;
-#[doc(hidden)]
-pub mod evidence;
-mod example_server;
-#[doc(hidden)]
-pub mod fault;
-mod fix;
-mod gate;
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
-mod host;
-#[doc(hidden)]
-pub mod image;
 pub mod manifest;
-mod problem;
-#[doc(hidden)]
-pub mod redact;
-mod remedy;
+mod plan;
 #[doc(hidden)]
 pub mod report;
 mod rules;
-#[doc(hidden)]
-pub mod run;
-#[doc(hidden)]
-pub mod runbook;
-mod selection;
-#[doc(hidden)]
-pub mod steps;
+mod scenario;
 mod survival;
 mod systems;
 #[doc(hidden)]
 pub mod targets;
 #[doc(hidden)]
-pub mod time;
-#[doc(hidden)]
-pub mod traffic;
-mod trust;
-#[doc(hidden)]
 pub mod verdict;
-#[doc(hidden)]
-pub mod versions;
-#[doc(hidden)]
-pub mod wait;
 
 /// The settings of a property test: the same inputs in every run.
 #[cfg(test)]
@@ -81,13 +51,5 @@ fn write_script(path: &std::path::Path, text: &str) {
     assert!(status.expect("sh runs").success(), "{} cannot be written", path.display());
 }
 
-// `compat` adds released items to these modules, and offers them under their usual names.
-#[path = "monitoring/mod.rs"]
-mod monitoring_module;
-#[path = "mutants/mod.rs"]
-mod mutants_module;
-#[path = "spec/mod.rs"]
-mod spec_module;
-
 #[doc(hidden)]
-pub use compat::{monitoring, mutants, servers, spec, target};
+pub use compat::*;

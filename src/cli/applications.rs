@@ -1,7 +1,7 @@
 //! The flag that lets `verify` and `gate` start applications.
 
 use super::session::Session;
-use crate::case::Case;
+use crate::scenario::case::Case;
 use clap::{Args, builder::NonEmptyStringValueParser};
 
 #[derive(Debug, Args)]

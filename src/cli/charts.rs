@@ -1,6 +1,6 @@
 //! The flags for Helm charts.
 
-use crate::selection::Charts;
+use crate::scenario::selection::Charts;
 use clap::Args;
 
 #[derive(Clone, Debug, Args)]

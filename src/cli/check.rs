@@ -8,8 +8,8 @@ use super::{
     report_file::{ReportFile, among},
 };
 use crate::{
+    base::redact::Redactor,
     config::Config,
-    evidence::Excerpts,
     manifest::{
         Index, ManifestError, Untested,
         applications::Applications,
@@ -17,10 +17,9 @@ use crate::{
         inventory::{Deployment, Kind, OnBuildError},
         normal, partly_unknown, unknowable,
     },
-    redact::Redactor,
-    report::{Listed, PREDICTED_FORMATS, Predicted, Style},
+    report::{Listed, PREDICTED_FORMATS, Predicted, Style, evidence::Excerpts},
     rules,
-    selection::{near, problem_of},
+    scenario::selection::{near, problem_of},
     verdict::{
         Exit, Reported,
         finding::{Basis, Finding, Severity},

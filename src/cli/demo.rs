@@ -8,13 +8,12 @@ use super::{
     what::What,
 };
 use crate::{
-    built_in::BuiltIn,
-    case::Case,
+    base::wait::{at_most, pause},
+    plan::built_in::BuiltIn,
     report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
-    run::Keeping,
+    scenario::{case::Case, run::Keeping},
     targets::image::{WITHOUT, is_without_registries},
     verdict::{Exit, ScenarioResult},
-    wait::{at_most, pause},
 };
 use anyhow::Context as _;
 use clap::Args;

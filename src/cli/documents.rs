@@ -2,9 +2,12 @@
 
 use super::{Arguments, Problem, session::Session};
 use crate::{
-    built_in,
-    config::{self, Config},
-    spec::{Coverage, Markdown},
+    config,
+    config::Config,
+    plan::{
+        built_in,
+        spec::{Coverage, Markdown},
+    },
 };
 use clap::Args;
 use std::{

@@ -7,10 +7,10 @@ use super::{
     what::What,
 };
 use crate::{
+    compare::fix::Request,
     config::Config,
-    fix::Request,
     report::{FIXED_FORMATS, Style},
-    selection::Choice,
+    scenario::selection::Choice,
     verdict::{Exit, survival::Event},
 };
 use anyhow::Context as _;
@@ -70,7 +70,7 @@ impl Fix {
             with_unsafe: self.with_unsafe,
             progress: print_error,
         };
-        let fixed = runtime.block_on(Box::pin(crate::fix::run(&request, &cancel)))?;
+        let fixed = runtime.block_on(Box::pin(crate::compare::fix::run(&request, &cancel)))?;
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
         }

@@ -10,9 +10,9 @@ use super::{
     what::What,
 };
 use crate::{
-    gate::{self, Request},
+    compare::{gate, gate::Request},
     report::{CHANGE_FORMATS, Compared, Style, command_line},
-    selection::{Choice, Selection},
+    scenario::selection::{Choice, Selection},
     verdict::{Ending, Exit},
 };
 use anyhow::Context as _;

@@ -1,10 +1,10 @@
 //! The parts that this program plays under another name or a hidden first argument; it is their front door only.
 
 use crate::{
-    built_in, example_server,
-    runbook::kubectl,
+    plan::{built_in, example_server},
+    scenario::runbook::kubectl,
+    survival::traffic::agent,
     targets::{image, local::node},
-    traffic::agent,
 };
 use std::process::ExitCode;
 

@@ -7,16 +7,18 @@ use super::{
     target::with_registries,
 };
 use crate::{
-    image::{Pull, Removal, Store},
+    base::time::written,
     manifest::{
         Roles, Workload,
         applications::{RunApplications, Workers},
         inventory::Inventory,
     },
     report::{Event, size},
-    selection::problem_of,
-    targets::image::{Programs, cache, is_without_registries},
-    time::written,
+    scenario::selection::problem_of,
+    targets::{
+        image::{Programs, cache, is_without_registries},
+        image_store::{Pull, Removal, Store},
+    },
     verdict::Exit,
 };
 use anyhow::Context as _;

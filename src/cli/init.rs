@@ -2,6 +2,7 @@
 
 use super::{Arguments, Problem, charts::ChartFlags, list::inventory, output::print};
 use crate::{
+    base::redact::Redactor,
     config::{Config, FILE, Use},
     manifest::{
         Index, Roles,
@@ -9,7 +10,6 @@ use crate::{
         compose::Development,
         inventory::{Deployment, OnBuildError},
     },
-    redact::Redactor,
     report::{command_line, inert},
     verdict::Exit,
 };

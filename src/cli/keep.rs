@@ -3,8 +3,7 @@
 use super::{output::print_error, session::Session};
 use crate::{
     report::{Stay, Staying, Style, Way, staying_text},
-    run::Kept,
-    runbook::Front,
+    scenario::{run::Kept, runbook::Front},
     targets::{ContainerRef, local::node},
 };
 use futures::future::join_all;

@@ -2,9 +2,9 @@
 
 use super::{Problem, session::Session};
 use crate::{
+    base::time::duration,
     config::{Config, PathLimits},
     report::Run,
-    time::duration,
     verdict::{Limits, survival::Event},
 };
 use clap::Args;

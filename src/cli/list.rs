@@ -8,7 +8,7 @@ use crate::{
         inventory::{Inventory, OnBuildError},
     },
     report::{LIST_FORMATS, Listing, Style},
-    selection::problem_of,
+    scenario::selection::problem_of,
     verdict::Exit,
 };
 use anyhow::Context as _;

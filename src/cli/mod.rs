@@ -34,8 +34,8 @@ mod what;
 
 use crate::{
     config::Config,
-    problem::Problem,
     report::{ColorWhen, Style},
+    scenario::problem::Problem,
     targets::local::node,
     verdict::Exit,
 };

@@ -9,12 +9,17 @@ use super::{
     what::What,
 };
 use crate::{
-    built_in::{self, BuiltIn, GenericMutants},
-    case::Case,
-    mutants,
+    plan::{
+        built_in,
+        built_in::{BuiltIn, GenericMutants},
+        mutants,
+    },
     report::{Answers, Purpose, Style, answered_json, answered_text, nearby},
-    run::{Keeping, Trial},
-    selection::near,
+    scenario::{
+        case::Case,
+        run::{Keeping, Trial},
+        selection::near,
+    },
     survival::events::Needs,
     verdict::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
 };

@@ -5,7 +5,7 @@ mod support;
 
 use super::{Arguments, GLOBAL};
 use crate::{
-    steps::{Phrase, phrases},
+    scenario::steps::{Phrase, phrases},
     verdict::Exit,
 };
 use clap::{Arg, Command, CommandFactory as _};
@@ -129,7 +129,7 @@ fn tables(level: &str, mut phrases: Vec<Phrase>) -> String {
 #[test]
 fn the_page_of_steps_is_current() {
     let (vocabulary, others): (Vec<_>, Vec<_>) = phrases().into_iter().partition(Phrase::is_of_vocabulary);
-    let made = format!("<!-- Made from the functions in src/steps/ and src/systems/; {MADE}\n");
+    let made = format!("<!-- Made from the functions in src/scenario/steps/ and src/systems/; {MADE}\n");
     let steps = "# Steps
 
 These steps combine into the scenarios of [your own features](writing-features.md). They work on a single Redis, replicas, Sentinels, a Cluster and a Compose file.

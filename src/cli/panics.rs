@@ -1,7 +1,7 @@
 //! Bugs of ours: a panic is caught, written down with its backtrace, and ends with exit code 70.
 
 use super::output::print_error;
-use crate::{redact::REDACTED, steps::Failure};
+use crate::{base::redact::REDACTED, scenario::steps::Failure};
 use std::{
     backtrace::Backtrace,
     env, fs,

@@ -9,13 +9,18 @@ use super::{
     what::What,
 };
 use crate::{
-    case::{Case, Provider, Rendered, operators},
+    base::time::rfc3339,
     config::Config,
-    evidence::{Clock, Store, run_id},
-    report::{Event, Purpose, Run, same_redis},
-    run::{Keeping, Kept, OnResult, Runner, mark_untried},
-    selection::Subjects,
-    time::rfc3339,
+    report::{
+        Event, Purpose, Run,
+        evidence::{Clock, Store, run_id},
+        same_redis,
+    },
+    scenario::{
+        case::{Case, Provider, Rendered, operators},
+        run::{Keeping, Kept, OnResult, Runner, mark_untried},
+        selection::Subjects,
+    },
     verdict::{ScenarioResult, Verdict},
 };
 use anyhow::Context as _;
@@ -196,7 +201,7 @@ impl Session {
             .collect()
     }
 
-    pub(super) fn redactor(&self) -> &crate::redact::Redactor {
+    pub(super) fn redactor(&self) -> &crate::base::redact::Redactor {
         self.runner.store.redactor()
     }
 

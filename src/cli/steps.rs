@@ -3,7 +3,7 @@
 use super::{Problem, output::print};
 use crate::{
     report::{Paint, Style},
-    steps::{Phrase, phrases},
+    scenario::steps::{Phrase, phrases},
 };
 use clap::Args;
 use std::fmt::Write as _;

@@ -14,14 +14,17 @@ use super::{
     what::What,
 };
 use crate::{
-    case::{Case, OldManifests},
-    config::{self, Config, Use},
+    config,
+    config::{Config, Use},
     manifest::{compose, inventory::OnBuildError},
+    plan::spec::{Coverage, Scenario, Tags},
     report::{Extras, FORMATS, Format, Purpose, Run, Style, nearby},
     rules,
-    run::Keeping,
-    selection::{Choice, Subjects},
-    spec::{Coverage, Scenario, Tags},
+    scenario::{
+        case::{Case, OldManifests},
+        run::Keeping,
+        selection::{Choice, Subjects},
+    },
     verdict::{Exit, ScenarioResult, Verdict, survival::Event},
 };
 use anyhow::Context as _;

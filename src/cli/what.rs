@@ -2,12 +2,17 @@
 
 use super::{charts::ChartFlags, output::print_error, target::Place};
 use crate::{
-    built_in::{self, BuiltIn, GenericMutants},
-    case::OldManifests,
     config::Config,
-    evidence::replacement_for,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
-    selection::{Selection, home::is_checkout},
+    plan::{
+        built_in,
+        built_in::{BuiltIn, GenericMutants},
+    },
+    report::evidence::replacement_for,
+    scenario::{
+        case::OldManifests,
+        selection::{Selection, home::is_checkout},
+    },
     targets::image::cache,
 };
 use clap::Args;

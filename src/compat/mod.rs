@@ -1,6 +1,6 @@
 //! Keeps the paths and methods of released versions of the library working. Only `src/lib.rs` imports it.
 //!
-//! A module that has lost an item to a higher one is wrapped here, so that it need not import the higher one.
+//! Each module here has a released name. It offers the public items of the module that has moved, and those that have left it.
 
 mod methods;
 
@@ -8,7 +8,7 @@ pub use crate::targets as target;
 
 /// Alerts, dashboards and exporters.
 pub mod monitoring {
-    pub use crate::monitoring_module::*;
+    pub use crate::scenario::monitoring::*;
 
     /// The metrics of the example cache client.
     pub const OF_THE_CLIENT: [&str; 3] = crate::systems::aikernel::METRICS.names();
@@ -17,16 +17,15 @@ pub mod monitoring {
 /// Mutants and their trials.
 pub mod mutants {
     pub use crate::{
-        built_in::mutants as all,
-        mutants_module::*,
-        run::{NOTHING_TO_CHANGE, Trial},
+        plan::{built_in::mutants as all, mutants::*},
+        scenario::run::{NOTHING_TO_CHANGE, Trial},
     };
 }
 
 /// The names under which this program is an example server.
 pub mod servers {
     use crate::{
-        built_in, example_server,
+        plan::{built_in, example_server},
         systems::{agentsmith, aikernel, mcp},
     };
     use std::process::ExitCode;
@@ -49,10 +48,10 @@ pub mod servers {
 
 /// Features and their steps.
 pub mod spec {
-    use crate::built_in::BuiltIn;
+    use crate::plan::built_in::BuiltIn;
     pub use crate::{
-        spec_module::*,
-        steps::{Phrase, phrases},
+        plan::spec::*,
+        scenario::steps::{Phrase, phrases},
     };
 
     /// The name of each built-in system, and the kustomization that its document applies.
@@ -64,4 +63,64 @@ pub mod spec {
         }
         all
     };
+}
+
+/// Moved to `scenario::case`.
+pub mod case {
+    pub use crate::scenario::case::*;
+}
+
+/// Moved to `report::evidence`.
+pub mod evidence {
+    pub use crate::report::evidence::*;
+}
+
+/// Moved to `survival::fault`.
+pub mod fault {
+    pub use crate::survival::fault::*;
+}
+
+/// Moved to `targets::image_store`.
+pub mod image {
+    pub use crate::targets::image_store::*;
+}
+
+/// Moved to `base::redact`.
+pub mod redact {
+    pub use crate::base::redact::*;
+}
+
+/// Moved to `scenario::run`.
+pub mod run {
+    pub use crate::scenario::run::*;
+}
+
+/// Moved to `scenario::runbook`.
+pub mod runbook {
+    pub use crate::scenario::runbook::*;
+}
+
+/// Moved to `scenario::steps`.
+pub mod steps {
+    pub use crate::scenario::steps::*;
+}
+
+/// Moved to `base::time`.
+pub mod time {
+    pub use crate::base::time::*;
+}
+
+/// Moved to `survival::traffic`.
+pub mod traffic {
+    pub use crate::survival::traffic::*;
+}
+
+/// Moved to `compare::versions`.
+pub mod versions {
+    pub use crate::compare::versions::*;
+}
+
+/// Moved to `base::wait`.
+pub mod wait {
+    pub use crate::base::wait::*;
 }

@@ -7,12 +7,12 @@ mod systems;
 
 pub use crate::manifest::applications::Use;
 use crate::{
-    image::{ImageError, Registries},
     manifest::{
         ObjectKey,
         applications::{Applications, Usage},
         roles::Redis,
     },
+    targets::image_store::{ImageError, Registries},
 };
 pub(crate) use applications::run_applications;
 use bytesize::ByteSize;
@@ -109,7 +109,7 @@ pub struct PathLimits {
 }
 
 fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-    crate::time::duration(&String::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+    crate::base::time::duration(&String::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
 }
 
 /// How registries are reached, and how much is kept of what they send.

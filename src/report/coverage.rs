@@ -1,7 +1,7 @@
 //! Which sections of the user's documents have a guarantee, in words and as JSON.
 
 use super::style::plural;
-use crate::spec::{Coverage, Markdown, Section};
+use crate::plan::spec::{Coverage, Markdown, Section};
 use serde_json::{Value, json};
 
 /// `12 sections, 3 without a guarantee`.

@@ -1,6 +1,6 @@
 //! The progress of a run: plain data from the executor to whatever shows it.
 
-use crate::{image, manifest::Place, verdict::ScenarioResult, wait::Waiting};
+use crate::{base::wait::Waiting, manifest::Place, targets::image_store, verdict::ScenarioResult};
 
 /// A scenario that was selected for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ pub enum Event {
         /// Its name in the manifests.
         image: String,
         /// How far it is; nothing once it is there, or does not come.
-        progress: Option<image::Progress>,
+        progress: Option<image_store::Progress>,
     },
     /// Something that the reader must know of the run as a whole; one sentence.
     Remark(String),

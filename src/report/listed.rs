@@ -2,6 +2,7 @@
 
 use super::{Format, Paint, Style, command_line, inert, json};
 use crate::{
+    base::redact::Redactor,
     config::Config,
     manifest::{
         Index, Roles,
@@ -9,7 +10,6 @@ use crate::{
         compose::Development,
         inventory::{Candidate, Deployment, Inventory},
     },
-    redact::Redactor,
 };
 use serde::Serialize;
 use std::fmt::Write as _;

@@ -39,7 +39,7 @@ struct Case<'v> {
 
 /// Writes the whole run; the style is for people only.
 pub(super) fn render(run: &Run, _: &Style) -> String {
-    let began = crate::time::read(&run.started).unwrap_or(UNIX_EPOCH);
+    let began = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
     let at = |since: Duration| timestamp(began + since);
     let guarantees = run.verdict.guarantees();
     let mut messages = vec![json!({ "meta": {

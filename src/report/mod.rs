@@ -9,6 +9,7 @@ mod coverage;
 mod demo;
 mod diagnostic;
 mod event;
+pub(crate) mod evidence;
 mod findings;
 mod fixed;
 mod html;
@@ -153,7 +154,7 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
-    pub(crate) coverage: &'a [crate::spec::Coverage],
+    pub(crate) coverage: &'a [crate::plan::spec::Coverage],
 }
 
 impl Format {

@@ -9,8 +9,8 @@ use super::{
     terminal::sign,
 };
 use crate::{
+    base::wait::{STILL_RUNNING, Waiting},
     verdict::{Outcome, ScenarioResult, Standing, survival},
-    wait::{STILL_RUNNING, Waiting},
 };
 use std::{
     collections::BTreeMap,

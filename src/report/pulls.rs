@@ -1,7 +1,7 @@
 //! Images that come from registries, as the progress of a run shows them.
 
 use super::style::harmless;
-use crate::image::{Progress, Stage};
+use crate::targets::image_store::{Progress, Stage};
 use bytesize::{ByteSize, Display};
 use std::{collections::BTreeMap, time::Instant};
 

@@ -8,11 +8,11 @@ use super::{
 };
 use crate::{
     manifest::{ObjectKey, roles},
+    survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS},
     targets::{
         ContainerRef, Obstacle, Target, is_of,
         status::{ContainerKind, ContainerStatus},
     },
-    traffic::{Answer, Client, Endpoint, Limits, NOBODYS},
 };
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -131,7 +131,7 @@ impl Deployment {
     }
 
     pub(crate) fn key(&self, member: &Member) -> ObjectKey {
-        crate::fault::key_of(&self.pod(member).json)
+        crate::survival::fault::key_of(&self.pod(member).json)
     }
 
     /// The name under which a headless Service leads to the pod, and to the one that replaces it.

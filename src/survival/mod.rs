@@ -4,6 +4,7 @@ pub(crate) mod capacity;
 pub(crate) mod check;
 pub(crate) mod deployment;
 pub(crate) mod events;
+pub(crate) mod fault;
 pub(crate) mod injectors;
 pub(crate) mod listening;
 pub(crate) mod login;
@@ -12,6 +13,7 @@ pub(crate) mod persistence;
 pub(crate) mod result;
 pub(crate) mod run;
 pub(crate) mod topology;
+pub(crate) mod traffic;
 pub(crate) mod view;
 pub(crate) mod wordings;
 
@@ -19,10 +21,12 @@ mod deadline;
 mod outage;
 pub(crate) mod replies;
 
-use crate::{fault::FaultError, targets::TargetError, traffic::TrafficError};
+use crate::targets::TargetError;
 pub use capacity::{Capacity, Probe, WhenFull};
 pub use events::Event;
+use fault::FaultError;
 pub use result::{Failover, Fate, InFlight, Rollback, Severity};
+use traffic::TrafficError;
 
 /// Begins the reason why an upgrade was not tried, if the fault is in the old manifests.
 pub(crate) const OLD_DO_NOT_RUN: &str = "the old manifests do not run";

@@ -1,7 +1,7 @@
 //! Parses what Redis and Sentinel report about themselves.
 
 use super::view::{ClusterNode, Monitor, Redis};
-use crate::traffic::{Answer, Reply, Value};
+use crate::survival::traffic::{Answer, Reply, Value};
 use std::collections::BTreeMap;
 
 /// A field of `INFO`.

@@ -4,7 +4,7 @@ pub(crate) mod agentsmith;
 pub(crate) mod aikernel;
 pub(crate) mod mcp;
 
-use crate::built_in::BuiltIn;
+use crate::plan::built_in::BuiltIn;
 
 impl BuiltIn {
     /// In the order of reports and of the tour.

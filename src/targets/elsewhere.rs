@@ -67,7 +67,7 @@ pub mod node {
     }
 
     /// There is nothing to try.
-    pub(crate) fn trial() -> Option<crate::host::pods::Trial> {
+    pub(crate) fn trial() -> Option<crate::base::host::pods::Trial> {
         None
     }
 

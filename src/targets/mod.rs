@@ -10,6 +10,7 @@ mod exporters;
 #[cfg(test)]
 pub(crate) mod fake;
 pub mod image;
+pub(crate) mod image_store;
 #[cfg(feature = "kube")]
 pub mod kube;
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
@@ -27,8 +28,8 @@ mod schedulable;
 pub(crate) mod status;
 
 use crate::{
+    base::wait::TimedOut,
     manifest::{Object, ObjectKey, Place},
-    wait::TimedOut,
 };
 pub(crate) use accepted::{Refusal, apply_accepted};
 use async_trait::async_trait;

@@ -97,7 +97,7 @@ impl<'p> ContainerStatus<'p> {
 
     #[cfg(feature = "kube")]
     pub(crate) fn running_since(&self) -> Option<std::time::SystemTime> {
-        if let ContainerState::Running { since } = self.state { crate::time::read(since) } else { None }
+        if let ContainerState::Running { since } = self.state { crate::base::time::read(since) } else { None }
     }
 
     /// How it ended, unless it runs or waits to run again.

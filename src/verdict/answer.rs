@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     manifest::Place,
-    spec::{Citation, Coverage, Mismatch},
+    plan::spec::{Citation, Coverage, Mismatch},
 };
 
 impl Fix {

@@ -45,7 +45,7 @@ pub struct Finding {
     pub(crate) gap: Option<Gap>,
     /// Where the document makes the promise, if the finding is a guarantee's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) citation: Option<Box<crate::spec::Citation>>,
+    pub(crate) citation: Option<Box<crate::plan::spec::Citation>>,
     /// It is a build error, and all other results are from a copy with its fix.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) repaired_in_copy: bool,

@@ -118,7 +118,7 @@ fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
     assert!(first[2].starts_with("      Applies the manifests"), "{listed}");
     assert!(!listed.contains(".rs:"), "{listed}");
     let places = text(&run(&["steps", "--places"]).stdout);
-    assert!(places.lines().any(|line| line.starts_with("      src/steps/redis/mod.rs:")), "{places}");
+    assert!(places.lines().any(|line| line.starts_with("      src/scenario/steps/redis/mod.rs:")), "{places}");
 }
 
 #[test]

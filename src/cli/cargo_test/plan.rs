@@ -2,9 +2,9 @@
 
 use super::outcome::{Message, TestOutcome};
 use crate::{
-    case::{Case, VARIANT},
     cli::target::Place,
     report::Run,
+    scenario::case::{Case, VARIANT},
     verdict::{ScenarioResult, survival::Event},
 };
 use clap::Args;

@@ -2,8 +2,10 @@
 
 use super::Row;
 use crate::{
-    host::{Check, docker, pods, programs},
-    remedy::Os,
+    base::{
+        host::{Check, docker, pods, programs},
+        remedy::Os,
+    },
     report::{Paint, Style},
 };
 use std::fmt::Write as _;

@@ -5,8 +5,10 @@ mod resources;
 
 use super::{Arguments, Problem, output::print, target::has_feature};
 use crate::{
-    host::{Check, Host, Status, ThisHost, docker, pods, programs},
-    remedy::Os,
+    base::{
+        host::{Check, Host, Status, ThisHost, docker, pods, programs},
+        remedy::Os,
+    },
     report::{Paint, Style},
     targets::local::node,
     verdict::Exit,
@@ -101,7 +103,7 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::recorded::Recorded;
+    use crate::base::host::recorded::Recorded;
     use std::{env, fs, path::Path};
 
     #[rstest::rstest]

@@ -2,14 +2,18 @@
 
 use super::{super::Arguments, Row};
 use crate::{
-    evidence::free_mebibytes,
-    host::{
-        Host, Status,
-        programs::{Version, installed},
+    base::{
+        host::{
+            Host, Status,
+            programs::{Version, installed},
+        },
+        remedy::Os,
     },
-    image::Store,
-    remedy::Os,
-    targets::image::{Programs, cache, is_without_registries},
+    report::evidence::free_mebibytes,
+    targets::{
+        image::{Programs, cache, is_without_registries},
+        image_store::Store,
+    },
 };
 use std::{path::Path, thread::available_parallelism};
 

@@ -2,15 +2,15 @@
 
 use super::Place;
 use crate::{
-    case::Provider,
     config::Config,
     manifest::Object,
+    scenario::case::Provider,
     targets::{
         Target, TargetError,
         image::{CLIENT_IMAGE, Programs},
         kube::{
-            Access, Cluster, Journal,
-            source::{self, Existing, Made, Maker, Source},
+            Access, Cluster, Journal, source,
+            source::{Existing, Made, Maker, Source},
         },
     },
 };

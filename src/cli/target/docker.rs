@@ -2,15 +2,13 @@
 
 use super::super::{Arguments, Command, Problem, images::images as images_of, what::What};
 use crate::{
-    config::{self, Config},
-    host::{self, ThisHost},
+    base::{host, host::ThisHost},
+    config,
+    config::Config,
     manifest,
     report::{ColorWhen, Style},
-    selection::{Selection, home},
-    targets::{
-        docker::{self, ContainerCommand},
-        image::is_without_registries,
-    },
+    scenario::selection::{Selection, home},
+    targets::{docker, docker::ContainerCommand, image::is_without_registries},
     verdict::Exit,
 };
 use anyhow::Context as _;

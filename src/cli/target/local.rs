@@ -2,12 +2,12 @@
 
 use super::super::{Problem, progress::send};
 use crate::{
-    case::Provider,
     config::Config,
     report::Event,
+    scenario::case::Provider,
     targets::{
-        Target, TargetError,
-        image::{self, Programs, is_without_registries},
+        Target, TargetError, image,
+        image::{Programs, is_without_registries},
         local::control::{LocalOptions, LocalTarget},
     },
 };

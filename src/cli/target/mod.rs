@@ -8,10 +8,13 @@ mod local;
 
 use super::Problem;
 use crate::{
-    case::Provider,
+    base::{
+        host,
+        host::{ThisHost, pods},
+    },
     config::Config,
-    host::{self, ThisHost, pods},
     report::Event,
+    scenario::case::Provider,
     targets::local::node,
 };
 use clap::Args;

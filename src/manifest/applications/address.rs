@@ -1,7 +1,7 @@
 //! Parses the address of a Redis: a URL, a list of hosts, or a .NET connection string.
 
 use super::settings::is_placeholder;
-use crate::redact::percent_decoded;
+use crate::base::redact::percent_decoded;
 
 #[derive(Clone, Default, PartialEq)]
 #[cfg_attr(test, derive(Debug))]

@@ -6,8 +6,8 @@ use super::{
     settings::{Setting, is_placeholder},
 };
 use crate::{
+    base::redact::names::{Kind, usual_words},
     manifest::Source,
-    redact::names::{Kind, usual_words},
 };
 
 /// Names with one of these words are about a Redis.

@@ -8,12 +8,12 @@ use super::{
     settings::{Setting, is_placeholder},
 };
 use crate::{
+    base::redact::names::{Kind, usual_words},
     manifest::{
         Container, Index, Source, Workload,
         redis::roles::{Config, Redis},
         render::compose::STAND_IN_PASSWORD,
     },
-    redact::names::{Kind, usual_words},
 };
 use std::fmt;
 

@@ -27,7 +27,7 @@ use super::{
     redis::roles::Redis,
     render::compose::{Development, Names},
 };
-use crate::redact::Redactor;
+use crate::base::redact::Redactor;
 pub(crate) use connection::{Connection, Dial, Via, is_for_readers};
 pub(crate) use fault::{Fault, FaultKind};
 pub(crate) use login::{Login, NEEDLESS_PASSWORD};

@@ -2,8 +2,8 @@
 
 use super::{Candidate, Deployment, Kind};
 use crate::{
+    base::trust,
     manifest::{BuildRepair, Edit, Place, Roles, object::files},
-    trust,
 };
 use std::{
     env, fs, io,

@@ -86,7 +86,7 @@ pub enum ManifestError {
         words: String,
     },
     /// A Helm chart, which is no manifest before it is rendered, and no `helm` to do so.
-    #[error("{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it with {helm}; or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and give that file", helm = crate::remedy::HELM, chart = .chart.display())]
+    #[error("{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it with {helm}; or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and give that file", helm = crate::base::remedy::HELM, chart = .chart.display())]
     Chart {
         /// The first template's line.
         place: Place,
@@ -118,7 +118,7 @@ pub enum ManifestError {
         why: String,
     },
     /// No program renders kustomizations.
-    #[error("{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install one of them with {kubectl}", kubectl = crate::remedy::KUBECTL, path = .path.display())]
+    #[error("{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install one of them with {kubectl}", kubectl = crate::base::remedy::KUBECTL, path = .path.display())]
     NoKustomize {
         /// The kustomization's folder.
         path: PathBuf,

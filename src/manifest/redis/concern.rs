@@ -2,6 +2,7 @@
 
 use super::untested::is_of_an_operator;
 use crate::{
+    base::redact::names::{CREDENTIALS, holds},
     manifest::{
         ManifestSet, Object, Roles, Workload, is_built_in,
         object::{
@@ -10,7 +11,6 @@ use crate::{
             yaml,
         },
     },
-    redact::names::{CREDENTIALS, holds},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, path::Path, sync::Arc};

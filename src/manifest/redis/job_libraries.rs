@@ -1,8 +1,8 @@
 //! The libraries that keep jobs in Redis, and how commands, settings and dependency files name them.
 
 use crate::{
+    base::trust,
     manifest::{Place, object::files},
-    trust,
 };
 use serde_json::Value;
 use std::path::Path;

@@ -1,6 +1,7 @@
 //! Reads a user's kustomization file to find sources in it; kustomize alone decides what it means.
 
 use crate::{
+    base::trust,
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -10,7 +11,6 @@ use crate::{
             yaml,
         },
     },
-    trust,
 };
 use serde_json::Value;
 use std::{

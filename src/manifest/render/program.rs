@@ -1,9 +1,12 @@
 //! Runs the programs that render manifests, kustomize and helm; it knows the form of their words and not what they mean.
 
 use crate::{
-    host::{ThisHost, programs::old_helm},
+    base::{
+        host::{ThisHost, programs::old_helm},
+        trust,
+        trust::Environment,
+    },
     manifest::ManifestError,
-    trust::{self, Environment},
 };
 use std::{ffi::OsStr, panic::resume_unwind, path::Path, process::Stdio, time::Duration};
 use tokio::{sync::OnceCell, task::spawn_blocking};

@@ -2,11 +2,11 @@
 
 use super::kustomization::Kustomization;
 use crate::{
+    base::redact::{Redactor, names},
     manifest::{
         Object, Place,
         object::{files, json::list, yaml},
     },
-    redact::{Redactor, names},
 };
 use serde_json::{Deserializer, Value};
 use std::{collections::BTreeMap, path::Path, sync::Arc};

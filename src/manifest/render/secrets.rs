@@ -1,11 +1,11 @@
 //! Collects what can name the passwords of a set: its objects, and the Helm values and Compose variables that they were rendered from.
 
 use crate::{
+    base::redact::Redactor,
     manifest::{
         ChartOptions, ManifestSet,
         object::{files, yaml},
     },
-    redact::Redactor,
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};

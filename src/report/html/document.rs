@@ -5,8 +5,8 @@ use super::{
     markdown,
 };
 use crate::{
+    plan::spec::{Coverage, Markdown},
     report::{coverage::summary, terminal::words, violation},
-    spec::{Coverage, Markdown},
     verdict::{Guarantee, REFUTED, finding::Severity},
 };
 use maud::{Markup, html};

@@ -15,7 +15,7 @@ use super::{
     terminal::{common_notes, documents, nearby, paint_of},
 };
 use crate::{
-    spec::Coverage,
+    plan::spec::Coverage,
     verdict::{Ending, Guarantee, Outcome, Reported, ScenarioResult, Standing},
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};

@@ -2,8 +2,8 @@
 
 use super::wanted::Want;
 use crate::{
+    base::redact::names::{CREDENTIALS, mentions},
     manifest::{Change, Difference, Edit, InForce, ManifestSet, pointer},
-    redact::names::{CREDENTIALS, mentions},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,9 @@
 //! Injects the event `container-terminated`.
 
 use crate::{
-    fault,
     manifest::Object,
     survival::{
-        Result,
+        Result, fault,
         run::{FaultKind, Run},
     },
 };

@@ -1,6 +1,7 @@
 //! Injects the event `disk-full`.
 
 use crate::{
+    base::{wait, wait::Poll},
     survival::{
         Error, Result, WhenFull,
         capacity::scale,
@@ -9,7 +10,6 @@ use crate::{
         view::Member,
     },
     targets::Volume,
-    wait::{self, Poll},
 };
 use std::{cell::Cell, time::Duration};
 

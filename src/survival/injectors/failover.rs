@@ -1,9 +1,9 @@
 //! Injects the event `failover`.
 
 use crate::{
-    fault::{self, Deletion},
     survival::{
-        Result,
+        Result, fault,
+        fault::Deletion,
         run::{FaultKind, Run},
         view::{Member, Topology, View},
     },

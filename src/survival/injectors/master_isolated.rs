@@ -1,13 +1,13 @@
 //! Injects the event `master-isolated`.
 
 use crate::{
+    base::wait::Poll,
     survival::{
         Error, Result,
         run::Run,
         view::{Topology, View},
     },
     targets::{Capability, Loss},
-    wait::Poll,
 };
 
 pub(super) async fn inject(run: &Run) -> Result {

@@ -1,11 +1,9 @@
 //! Injects the event `node-drained`.
 
-use crate::{
+use crate::survival::{
+    Error, Result,
     fault::FaultError,
-    survival::{
-        Error, Result,
-        run::{FaultKind, Run},
-    },
+    run::{FaultKind, Run},
 };
 
 pub(super) async fn inject(run: &Run) -> Result {

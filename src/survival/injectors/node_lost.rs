@@ -1,11 +1,8 @@
 //! Injects the event `node-lost`.
 
-use crate::{
-    fault,
-    survival::{
-        Result,
-        run::{FaultKind, Run},
-    },
+use crate::survival::{
+    Result, fault,
+    run::{FaultKind, Run},
 };
 
 pub(super) async fn inject(run: &Run) -> Result {

@@ -1,11 +1,8 @@
 //! Injects the event `node-rebooted`.
 
-use crate::{
-    fault,
-    survival::{
-        Result,
-        run::{Run, Victim},
-    },
+use crate::survival::{
+    Result, fault,
+    run::{Run, Victim},
 };
 
 /// What Kubernetes gives a pod by default. Test clusters evict sooner.

@@ -1,10 +1,9 @@
 //! Injects the event `power-cut`.
 
 use crate::{
-    survival::{Error, Result, observation::Shard, run::Run, view::Member},
+    base::wait::Poll,
+    survival::{Error, Result, observation::Shard, run::Run, traffic::Progress, view::Member},
     targets::{Capability, Disk},
-    traffic::Progress,
-    wait::Poll,
 };
 use futures::future::{select_all, try_join_all};
 use std::{collections::BTreeSet, time::Duration};
@@ -53,7 +52,7 @@ pub(super) async fn inject(run: &Run) -> Result {
     let (mut dropped, mut slowest) = (0, Duration::ZERO);
     for disk in &mut disks {
         let ended =
-            crate::wait::at_most(run.plan.start_timeout, "unsynced data to be dropped", disk.wait_for(|disk| disk.dropped.is_some()));
+            crate::base::wait::at_most(run.plan.start_timeout, "unsynced data to be dropped", disk.wait_for(|disk| disk.dropped.is_some()));
         let disk = ended.await.and_then(|disk| disk.ok().as_deref().cloned()).unwrap_or_default();
         let bytes = disk.dropped.unwrap_or_else(|| Err("a process outlived its node".into()));
         dropped += bytes.map_err(|why| Error::Undecided(format!("unsynced data could not be dropped: {why}")))?;
@@ -74,7 +73,7 @@ async fn next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
     if !disks.is_empty() {
         let held = disks.iter_mut().map(|disk| Box::pin(async move { disk.wait_for(|disk| disk.is_held).await.is_ok() }));
         // If no sync follows, this moment is as bad as any.
-        crate::wait::at_most(NEXT_SYNC, "the next sync", select_all(held)).await;
+        crate::base::wait::at_most(NEXT_SYNC, "the next sync", select_all(held)).await;
     }
     Ok(())
 }
@@ -86,5 +85,5 @@ fn syncs_later(shard: &Shard) -> bool {
 
 async fn writes_again(mut client: Receiver<Progress>, before: &Progress) -> bool {
     let written = async { client.wait_for(|now| now.acknowledged > before.acknowledged).await.is_ok() };
-    crate::wait::at_most(NEXT_WRITE, "a write after the last sync", written).await == Some(true)
+    crate::base::wait::at_most(NEXT_WRITE, "a write after the last sync", written).await == Some(true)
 }

@@ -1,14 +1,15 @@
 //! Injects the event `restart-at-capacity`.
 
 use crate::{
-    fault::{self, Deletion},
+    base::wait::Poll,
     survival::{
         Error, Result,
         capacity::scale,
+        fault,
+        fault::Deletion,
         run::{Filled, Run, Save},
         view::{Member, State, View},
     },
-    wait::Poll,
 };
 
 /// The final snapshot cannot report its CPU time, so an earlier one of this size does.

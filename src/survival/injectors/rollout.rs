@@ -1,9 +1,8 @@
 //! Injects the event `rollout`: first of Redis, then of the Sentinels that have workloads of their own.
 
 use crate::{
-    fault::{self, Deletion},
     manifest::ObjectKey,
-    survival::{Result, run::Run, view::Member},
+    survival::{Result, fault, fault::Deletion, run::Run, view::Member},
 };
 use std::collections::BTreeSet;
 

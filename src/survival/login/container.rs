@@ -1,8 +1,8 @@
 //! Reads from a running container what its manifests leave open: the server's port and generated files.
 
 use crate::{
+    base::wait::at_most,
     targets::{ContainerRef, Target},
-    wait::at_most,
 };
 use anyhow::Context as _;
 use std::{collections::BTreeMap, time::Duration};

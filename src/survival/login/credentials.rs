@@ -1,9 +1,9 @@
 //! Collects user names, passwords and key patterns, and orders the logins that are worth trying.
 
 use crate::{
+    base::redact::names::{Kind, holds},
     manifest::roles::Config,
-    redact::names::{Kind, holds},
-    traffic::{Endpoint, Secret},
+    survival::traffic::{Endpoint, Secret},
 };
 
 const MAX_LOGINS: usize = 128;

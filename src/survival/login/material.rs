@@ -5,14 +5,14 @@ use super::{
     credentials::{Credentials, distinct},
 };
 use crate::{
+    base::redact::Redactor,
     config::login::ClientConfig,
     manifest::{
         ManifestSet, Roles, Workload,
         roles::{Config, ContainerId, Server},
     },
-    redact::Redactor,
+    survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, Verify},
     targets::{ContainerRef, Target, TargetError},
-    traffic::{ClientCertificate, Endpoint, Secret, Tls, Verify},
 };
 use k8s_openapi::api::core::v1;
 use serde::de::DeserializeOwned;

@@ -6,11 +6,11 @@ mod material;
 mod probe;
 
 use crate::{
+    base::redact::Redactor,
     config::Config,
     manifest::{ManifestSet, Roles, roles::Server},
-    redact::Redactor,
+    survival::traffic::{Client, Endpoint, TrafficError},
     targets::{ContainerRef, Target},
-    traffic::{Client, Endpoint, TrafficError},
 };
 use container::listening_port;
 use credentials::{Credentials, NOPASS};

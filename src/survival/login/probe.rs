@@ -1,6 +1,6 @@
 //! Tries one connection or login and classifies the result. It changes no data.
 
-use crate::traffic::{Answer, Client, Endpoint, Limits, Reply, TrafficError};
+use crate::survival::traffic::{Answer, Client, Endpoint, Limits, Reply, TrafficError};
 
 const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 2000 };
 
@@ -43,7 +43,7 @@ fn permitted(reply: &Reply) -> Result<(), Failed> {
         "LOADING" | "BUSY" => Failed::NotYet,
         _ if has(&["max number of clients", "no answer within"]) => Failed::NotYet,
         "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Failed::Rejected,
-        _ if crate::traffic::was_not_sent(text) && !has(&["TLS", "certificate"]) => Failed::NotYet,
+        _ if crate::survival::traffic::was_not_sent(text) && !has(&["TLS", "certificate"]) => Failed::NotYet,
         _ => Failed::Transport,
     };
     Err(failed(text.clone()))

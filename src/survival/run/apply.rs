@@ -2,15 +2,14 @@
 
 use super::{Plan, Run, peers};
 use crate::{
-    fault,
+    base::wait::Poll,
     manifest::{
         Object, ObjectKey, Workload,
         applications::{Outdated, changed_configuration, is_reloaded},
         json, pointer,
     },
-    survival::{Error, Result, observation::Refused},
+    survival::{Error, Result, fault, observation::Refused},
     targets::{Refusal, apply_accepted},
-    wait::Poll,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

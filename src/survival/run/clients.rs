@@ -1,16 +1,14 @@
 //! One client per shard that writes before, during and after the event.
 
 use super::{Run, route::Route, shards::LiveShard};
-use crate::{
-    survival::{
-        Error, Result,
-        deadline::Progress,
-        deployment::LIMITS,
-        observation::{WriteOutcome, Writes},
-        outage::WAIT_MS,
-        view::{Member, Problem, ProblemKind, View},
-    },
+use crate::survival::{
+    Error, Result,
+    deadline::Progress,
+    deployment::LIMITS,
+    observation::{WriteOutcome, Writes},
+    outage::WAIT_MS,
     traffic::{Endpoint, Fate, Kind, Ledger, Limits, Place, TrafficError, Workload, Write, Writing},
+    view::{Member, Problem, ProblemKind, View},
 };
 use futures::future::join_all;
 use std::{
@@ -122,7 +120,7 @@ impl Run {
     }
 
     /// What has become of the writes of the first shard's client, while it writes.
-    pub(crate) fn write_progress(&self) -> Option<watch::Receiver<crate::traffic::Progress>> {
+    pub(crate) fn write_progress(&self) -> Option<watch::Receiver<crate::survival::traffic::Progress>> {
         self.shards.borrow().first()?.writer.current.as_ref().map(|(_, writing)| writing.progress())
     }
 
@@ -240,7 +238,7 @@ fn summarise(writes: &[Write], lost: &BTreeSet<u64>, to_ms: impl Fn(u64) -> u64)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::traffic::WriteKind;
+    use crate::survival::traffic::WriteKind;
 
     fn write(fate: Fate, sent_unix_ns: u64, answered_unix_ns: u64) -> Write {
         let kind = WriteKind::Group { group: "workers".into() };

@@ -2,16 +2,16 @@
 
 use super::Run;
 use crate::{
+    base::wait::Poll,
     manifest::{Object, Workload, json},
     survival::{
         Error, Result,
         observation::{Log, Settling},
         topology::SLOTS,
+        traffic::Answer,
         view::{Member, View},
     },
     targets::{ContainerRef, is_of},
-    traffic::Answer,
-    wait::Poll,
 };
 use k8s_openapi::api::batch::v1::Job;
 use serde::Deserialize as _;

@@ -2,6 +2,7 @@
 
 use super::Run;
 use crate::{
+    base::{wait, wait::Poll},
     manifest::{
         ObjectKey,
         applications::{Connection, Dial, FaultKind, Login, Outdated, Via},
@@ -9,10 +10,9 @@ use crate::{
     survival::{
         Result,
         observation::{Attempt, Reach},
+        traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
     },
     targets::{Capability, ContainerRef, TargetError},
-    traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
-    wait::{self, Poll},
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

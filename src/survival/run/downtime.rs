@@ -2,8 +2,7 @@
 
 use super::{FaultKind, Run};
 use crate::{
-    fault,
-    survival::{Error, Result, view::Member},
+    survival::{Error, Result, fault, view::Member},
     targets::{Capability, TargetError, Unsupported},
 };
 use futures::future::try_join_all;

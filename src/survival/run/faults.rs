@@ -2,15 +2,15 @@
 
 use super::Run;
 use crate::{
-    fault::{self, Deletion},
+    base::wait::Poll,
     manifest::Object,
     survival::{
-        Result,
+        Result, fault,
+        fault::Deletion,
         observation::{Election, Fault},
         view::{Member, State, Topology},
     },
     targets::{Kill, Target},
-    wait::Poll,
 };
 use futures::future::try_join_all;
 use std::{

@@ -1,12 +1,14 @@
 //! Fills the first master with data and makes it save. The pace does not depend on this machine: nothing is added while Redis saves.
 
 use super::{Run, info::Info};
-use crate::{
-    survival::{Error, Result, capacity::scale, view::Member},
+use crate::survival::{
+    Error, Result,
+    capacity::scale,
     traffic::{
         Answer, Load,
         agent::fill::{BATCH, FIRST_BATCH, VALUE_BYTES, key},
     },
+    view::Member,
 };
 
 /// About what one batch takes in Redis.

@@ -2,8 +2,7 @@
 
 use super::Run;
 use crate::{
-    fault::grace_period,
-    survival::view::View,
+    survival::{fault::grace_period, view::View},
     targets::status::{ContainerKind, ContainerStatus},
 };
 use serde_json::Value;

@@ -2,11 +2,14 @@
 
 use super::Run;
 use crate::{
+    base::wait::Poll,
     manifest::{Index, Quantity},
-    survival::{Capacity, Error, Result, replies, view::Member},
+    survival::{
+        Capacity, Error, Result, replies,
+        traffic::{Answer, Limits},
+        view::Member,
+    },
     targets::status::container_spec,
-    traffic::{Answer, Limits},
-    wait::Poll,
 };
 
 /// Redis answers late while it forks or grows its hash table.

@@ -2,10 +2,13 @@
 
 use super::Run;
 use crate::{
-    fault::{self, Canary, Deletion, FaultError, NODE_MONITOR},
-    survival::{Error, Event, Result, view::Member},
+    survival::{
+        Error, Event, Result, fault,
+        fault::{Canary, Deletion, FaultError, NODE_MONITOR},
+        traffic::{Answer, Endpoint, Limits},
+        view::Member,
+    },
     targets::{Capability, ContainerRef, Link, Loss, Target, TargetError},
-    traffic::{Answer, Endpoint, Limits},
 };
 use futures::future::try_join_all;
 use std::{

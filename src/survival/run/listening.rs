@@ -2,16 +2,16 @@
 
 use super::{Run, logs};
 use crate::{
+    base::{wait, wait::Poll},
     manifest::{Workload, json},
     survival::{
         Event, Result,
         check::listening::STEADY_MS,
         deployment::LIMITS,
         listening::{BLOCKING_POPS, Connection, Level, Listener, Listening, Pods, Sample},
+        traffic::Answer,
     },
     targets::{ContainerRef, is_of, status::ContainerStatus},
-    traffic::Answer,
-    wait::{self, Poll},
 };
 use serde_json::Value;
 use std::{
@@ -238,7 +238,8 @@ impl Run {
     /// The end of the log of the container that is not ready, or else of the main one. It includes the run before a restart.
     async fn last_lines(&self, pod: &Value) -> Vec<String> {
         let main = || ContainerStatus::of(pod, json::text(pod, "/spec/containers/0/name"));
-        let (status, key) = (ContainerStatus::all(pod).find(|status| !status.ready).unwrap_or_else(main), crate::fault::key_of(pod));
+        let (status, key) =
+            (ContainerStatus::all(pod).find(|status| !status.ready).unwrap_or_else(main), crate::survival::fault::key_of(pod));
         let container = ContainerRef { namespace: key.namespace, pod: key.name, container: status.name.to_owned() };
         let mut lines = Vec::new();
         for previous in [true, false].into_iter().filter(|previous| !previous || status.restarts > 0) {

@@ -39,12 +39,14 @@ use super::{
     view::{Member, Problem, ProblemKind, State, Topology, View},
 };
 use crate::{
+    base::{redact::Redactor, wait, wait::Poll},
     config::Config,
     manifest::{ManifestSet, Object, Roles, applications::Usage, roles},
-    redact::Redactor,
+    survival::{
+        traffic,
+        traffic::{Client, Comparison, Observing},
+    },
     targets::{Applied, Target},
-    traffic::{self, Client, Comparison, Observing},
-    wait::{self, Poll},
 };
 pub(crate) use clients::Data;
 pub(super) use fill::{Filled, Save};

@@ -2,6 +2,7 @@
 
 use super::{Plan, Run};
 use crate::{
+    base::wait::Poll,
     manifest::{
         ObjectKey,
         applications::is_for_readers,
@@ -13,7 +14,6 @@ use crate::{
         Result,
         view::{Problem, ProblemKind, View},
     },
-    wait::Poll,
 };
 
 /// Stands for the failure timeout of an operator, which no server reports.

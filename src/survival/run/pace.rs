@@ -2,15 +2,15 @@
 
 use super::{Run, logs, route::Route};
 use crate::{
+    base::wait,
     survival::{
         Error, Event, Result,
         deadline::Progress,
         events::{Needs, Replacement},
+        traffic::Answer,
         view::{Member, Problem, ProblemKind, Topology, View},
     },
     targets::Skip,
-    traffic::Answer,
-    wait,
 };
 use std::time::{Duration, Instant};
 

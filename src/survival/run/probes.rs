@@ -2,9 +2,9 @@
 
 use super::Run;
 use crate::{
+    base::wait,
     survival::{Probe, Result, view::Member},
     targets::TargetError,
-    wait,
 };
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Probe as Spec;

@@ -2,11 +2,11 @@
 
 use super::Run;
 use crate::{
+    base::wait::Poll,
     survival::{
         Result,
         view::{Member, State},
     },
-    wait::Poll,
 };
 
 /// A rollout that does not finish.

@@ -2,6 +2,7 @@
 
 use super::{Run, shards::LiveShard};
 use crate::{
+    base::wait::Poll,
     manifest::{
         Index,
         applications::is_for_readers,
@@ -11,11 +12,10 @@ use crate::{
         Result,
         deployment::LIMITS,
         observation::{ClientRoute, ServiceSample},
+        traffic::{Answer, Endpoint, NOBODYS},
         view::{Member, Topology, View},
     },
     targets::is_of,
-    traffic::{Answer, Endpoint, NOBODYS},
-    wait::Poll,
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;

@@ -1,9 +1,10 @@
 //! Writes data as applications have it, beside the strings: one key of each usual type, and one that expires.
 
 use super::Run;
-use crate::{
-    survival::{Result, view::Member},
+use crate::survival::{
+    Result,
     traffic::{Answer, Endpoint, Limits, Reply},
+    view::Member,
 };
 use std::collections::BTreeSet;
 

@@ -2,17 +2,18 @@
 
 use super::{Plan, Run, group};
 use crate::{
+    base::wait::Poll,
     survival::{
         Result,
         Severity::Error,
         deadline::Progress,
         observation::{Election, Settling},
         result::{Symptom, SymptomKind},
+        traffic,
+        traffic::{Client, Observable},
         view::{Member, Problem, ProblemKind, Topology, View},
     },
     targets::{RESTARTS, permanent_obstacle},
-    traffic::{self, Client, Observable},
-    wait::Poll,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -174,7 +175,7 @@ impl Run {
     /// Keeps polling for this long.
     pub(crate) async fn pass(&self, time: Duration) -> Result {
         self.during(async {
-            crate::wait::pause(time).await;
+            crate::base::wait::pause(time).await;
             Result::Ok(())
         })
         .await

@@ -6,16 +6,18 @@ use super::{
     samples::Sample,
 };
 use crate::{
-    redact::names::{CREDENTIALS, holds},
+    base::{
+        redact::names::{CREDENTIALS, holds},
+        wait::Poll,
+    },
     survival::{
         Error, Result,
         observation::{ReadBack, Shard},
         persistence::Persistence,
         replies,
+        traffic::{Comparison, Fate, Ledger, Limits, Place, Workload, Write, slot_of},
         view::{Member, Problem, ProblemKind, View},
     },
-    traffic::{Comparison, Fate, Ledger, Limits, Place, Workload, Write, slot_of},
-    wait::Poll,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Notices when this machine stalls, because timeouts then say nothing about the manifests.
 
-use crate::wait::pause;
+use crate::base::wait::pause;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 

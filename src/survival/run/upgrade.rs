@@ -2,16 +2,16 @@
 
 use super::{Plan, Run, apply::Update, group};
 use crate::{
-    fault::Deletion,
+    base::wait::Poll,
     manifest::{ImageRef, Readable},
     survival::{
         Error, Result,
         deadline::Progress,
+        fault::Deletion,
         observation::{Observation, Settling, Upgrade},
         result::Rollback,
         view::{Member, Problem, ProblemKind},
     },
-    wait::Poll,
 };
 use serde_json::json;
 use std::collections::BTreeSet;

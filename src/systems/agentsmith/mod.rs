@@ -4,7 +4,7 @@ mod dispatcher;
 mod mutants;
 mod steps;
 
-use crate::{
+use crate::plan::{
     built_in::{BuiltIn, GenericMutants},
     example_server::ExampleServer,
 };

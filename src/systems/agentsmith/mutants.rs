@@ -1,6 +1,6 @@
 //! Mutants of `agentsmith/message-bus`.
 
-use crate::mutants::{
+use crate::plan::mutants::{
     Change, Killer, Mutant,
     change::{object, option, redis_workload, remove_in_redis, set, set_in_redis, with, without},
 };

@@ -1,13 +1,13 @@
 //! Steps about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
 
 use crate::{
+    base::wait::{Look, Until},
     manifest::{ManifestSet, ObjectKey, Place, Workload},
-    steps::{
+    scenario::steps::{
         Failure, Step, World,
         stage::{invented::supply, services::ports_of},
     },
-    traffic::{Client, HttpRequest, Limits},
-    wait::{Look, Until},
+    survival::traffic::{Client, HttpRequest, Limits},
 };
 use cucumber::{given, then, when};
 use serde_json::{Value, json};

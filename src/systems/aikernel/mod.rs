@@ -4,7 +4,7 @@ mod cache_client;
 mod mutants;
 mod steps;
 
-use crate::{
+use crate::plan::{
     built_in::{BuiltIn, ClientMetrics, GenericMutants},
     example_server::ExampleServer,
 };

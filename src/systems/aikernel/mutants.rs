@@ -1,6 +1,6 @@
 //! Mutants of `aikernel/distributed-cache`.
 
-use crate::mutants::{
+use crate::plan::mutants::{
     Change, Killer, Mutant,
     change::{CONTAINER, add_variable, file, object, option, push, remove, set, set_in_redis, text, without},
 };

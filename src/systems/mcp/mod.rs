@@ -6,7 +6,7 @@ mod servers;
 mod steps;
 mod workloads;
 
-use crate::{
+use crate::plan::{
     built_in::{BuiltIn, GenericMutants},
     example_server::ExampleServer,
 };

@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
-    steps::{
+    scenario::steps::{
         Failure, Step,
         stage::{Stage, invented::supply, services::services},
     },
-    traffic::Endpoint,
+    survival::traffic::Endpoint,
 };
 
 /// Where the document says that each server answers, and which database it uses unless it is told another.

@@ -2,9 +2,8 @@
 
 use super::{DockerError, INSIDE, LABEL, Signals, error::no_image, files};
 use crate::{
-    image::STANDS_FOR,
-    targets::image::build::build,
-    wait::{Look, Until},
+    base::wait::{Look, Until},
+    targets::{image::build::build, image_store::STANDS_FOR},
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::{
@@ -112,7 +111,7 @@ impl Container {
                 // What was made to stand for an image is not that image.
                 Ok(image)
                     if image.config.as_ref().and_then(|config| config.labels.as_ref()).is_some_and(|labels| {
-                        labels.get(STANDS_FOR).is_some_and(|label| crate::image::Docker::is_stand_in(name, label))
+                        labels.get(STANDS_FOR).is_some_and(|label| crate::targets::image_store::Docker::is_stand_in(name, label))
                     }) => {}
                 Ok(_) => there.push(name.as_str()),
                 // It comes from its registry.

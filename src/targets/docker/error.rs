@@ -1,7 +1,7 @@
 //! Why nothing ran in Docker, each with its remedy.
 
 use super::image;
-use crate::{remedy::Os, wait::TimedOut};
+use crate::base::{remedy::Os, wait::TimedOut};
 use std::{env, error::Error, io, path::PathBuf};
 use testcontainers::bollard::errors::Error as Refusal;
 

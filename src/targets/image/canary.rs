@@ -1,6 +1,6 @@
 //! Two pods that try whether connections get through between them: one greets each visitor, the other comes repeatedly and says how it went.
 
-use crate::wait::{at_most, pause};
+use crate::base::wait::{at_most, pause};
 use std::{io, net::Ipv6Addr, process::ExitCode, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

@@ -18,11 +18,12 @@ mod shell;
 pub(in crate::targets) mod skeleton;
 
 use crate::{
-    built_in,
-    example_server::ExampleServer,
-    image::{Docker, Pull, Registries},
     manifest::ImageRef,
-    targets::{Capability, Unsupported},
+    plan::{built_in, example_server::ExampleServer},
+    targets::{
+        Capability, Unsupported,
+        image_store::{Docker, Pull, Registries},
+    },
 };
 pub use canary::{GREETED, GREETER_PORT};
 pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};

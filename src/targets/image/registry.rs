@@ -2,8 +2,11 @@
 
 use super::Image;
 use crate::{
-    image::{self, Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Store, account},
     manifest::ImageRef,
+    targets::{
+        image_store,
+        image_store::{Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Store, account},
+    },
 };
 use std::{
     collections::BTreeMap,
@@ -95,7 +98,7 @@ impl Source {
     }
 
     /// The image from the cache or from its registry.
-    fn of_registry(&self, image: &str, policy: Pull) -> Result<image::Image, Missing> {
+    fn of_registry(&self, image: &str, policy: Pull) -> Result<image_store::Image, Missing> {
         // A cached image does not wait for other pulls.
         if policy == Pull::IfNotPresent
             && let Ok(cached) = self.cached(image)
@@ -142,7 +145,7 @@ impl Source {
         }
     }
 
-    fn cached(&self, image: &str) -> Result<image::Image, ImageError> {
+    fn cached(&self, image: &str) -> Result<image_store::Image, ImageError> {
         self.store.image(image, Pull::Never, &self.registries, &|_| ())
     }
 
@@ -155,7 +158,7 @@ impl Source {
 /// An unpacked image, which is the same one where its digest is.
 #[derive(Clone, Debug)]
 pub struct Unpacked {
-    image: Arc<image::Image>,
+    image: Arc<image_store::Image>,
     /// Why Docker was skipped, as the end of a sentence; usually empty.
     note: String,
 }
@@ -203,7 +206,7 @@ fn missing(error: impl Into<anyhow::Error>) -> Missing {
 }
 
 /// What a container of the image begins with.
-fn begun(pulled: image::Image, note: String) -> Found {
+fn begun(pulled: image_store::Image, note: String) -> Found {
     let Config { entrypoint, command, environment, directory, user, .. } = pulled.config.clone();
     let account = account(&pulled.tree, &user).map_err(missing)?;
     let path = (!environment.iter().any(|(name, _)| name == "PATH")).then(|| ("PATH".to_owned(), PATH.to_owned()));

@@ -10,9 +10,9 @@ use super::{
     scenario::Scenario,
 };
 use crate::{
+    base::wait::{Look, Until},
     manifest::{Container, Object, Place, Workload, json},
     targets::{Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram, image::Programs},
-    wait::{Look, Until},
 };
 use futures::future::{join, join_all, try_join_all};
 use kube::api::{Patch, PatchParams};

@@ -7,9 +7,9 @@ use super::{
     workers::OBSERVER,
 };
 use crate::{
+    base::wait::{Look, Until},
     manifest::{ObjectKey, json},
     targets::{ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle, status::ContainerStatus},
-    wait::{Look, Until},
 };
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};

@@ -12,12 +12,12 @@ use super::{
     workers::OBSERVER,
 };
 use crate::{
+    base::wait::{Look, Until, at_most},
     manifest::{json, operator::CRD},
     targets::{
         TargetError,
         image::{Image, Programs},
     },
-    wait::{Look, Until, at_most},
 };
 use anyhow::Context as _;
 use async_trait::async_trait;

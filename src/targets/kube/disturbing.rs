@@ -8,9 +8,9 @@ use super::{
     scenario::{Scenario, Share, not_ours},
 };
 use crate::{
+    base::wait::{Look, Until},
     manifest::{ObjectKey, json},
     targets::{Capability, DEFAULT_CLASS, Target as _, TargetError, Unsupported},
-    wait::{Look, Until},
 };
 use serde_json::{Value, json};
 use std::{
@@ -186,6 +186,6 @@ fn mark(object: &Value) -> Option<Value> {
 /// Whether a node is Ready and has said so since then.
 fn has_spoken(node: &Value, since: SystemTime) -> bool {
     let Some(ready) = json::condition(node, "Ready") else { return false };
-    let spoke = ready["lastHeartbeatTime"].as_str().and_then(crate::time::read);
+    let spoke = ready["lastHeartbeatTime"].as_str().and_then(crate::base::time::read);
     ready["status"] == "True" && spoke.is_some_and(|spoke| spoke > since)
 }

@@ -7,13 +7,13 @@ use super::{
     our_pod::{NOBODY, OurPod, restricted, unscheduled, without_image},
 };
 use crate::{
+    base::wait::Look,
     manifest::{Object, Place},
     targets::{
         TargetError,
         image::{Programs, is_without_registries},
         status::{ContainerState, ContainerStatus},
     },
-    wait::Look,
 };
 use serde_json::{Value, json};
 use std::{

@@ -2,8 +2,8 @@
 
 use super::access::Access;
 use crate::{
+    base::wait::{Look, Until},
     targets::local::node::start_of_process,
-    wait::{Look, Until},
 };
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};

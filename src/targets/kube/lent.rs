@@ -7,8 +7,8 @@ use super::{
     watches::Watches,
 };
 use crate::{
+    base::wait::{Look, Until, at_most},
     manifest::json,
-    wait::{Look, Until, at_most},
 };
 use anyhow::{Context as _, bail};
 use kube::{

@@ -8,9 +8,9 @@ use super::{
     workers::OBSERVER,
 };
 use crate::{
+    base::wait::{Look, Until},
     manifest::{Object, Workload, json, operator::CRD, pointer},
     targets::{RESTARTS, TargetError, permanent_obstacle, status::ContainerStatus},
-    wait::{Look, Until},
 };
 use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::core::v1::Pod;
@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_millis(500);
 const LOG_LINES: i64 = 5;
 
 impl Cluster {
-    /// See [`crate::case::Provider::install_operator`].
+    /// See [`crate::scenario::case::Provider::install_operator`].
     pub(crate) async fn install_operator(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {
         let definitions = || objects.iter().filter(|object| object.kind() == CRD);
         let first = definitions().next().context("the operator has no CustomResourceDefinition")?;
@@ -109,7 +109,7 @@ impl Cluster {
         Until::within(START).every(POLL).met("the operator to be ready", poll).await
     }
 
-    /// See [`crate::case::Provider::operator_log`].
+    /// See [`crate::scenario::case::Provider::operator_log`].
     pub(crate) async fn operator_log(&self) -> Result<Option<String>, TargetError> {
         let mut lines = Vec::new();
         for pod in self.operator_pods().await? {

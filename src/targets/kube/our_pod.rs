@@ -2,12 +2,12 @@
 
 use super::{cluster::Cluster, error::broken, kinds::Kind, names::RUN_LABEL, watches::Watches};
 use crate::{
+    base::wait::{Look, Until},
     manifest::json,
     targets::{
         RESTARTS, TargetError, permanent_obstacle,
         status::{ContainerState, ContainerStatus},
     },
-    wait::{Look, Until},
 };
 use k8s_openapi::api::core::v1::Pod;
 use kube::{

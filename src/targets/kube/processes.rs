@@ -2,9 +2,9 @@
 
 use super::{error::broken, scenario::Scenario};
 use crate::{
+    base::wait::at_most,
     manifest::ObjectKey,
     targets::{Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus},
-    wait::at_most,
 };
 use anyhow::anyhow;
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _, future::OptionFuture};

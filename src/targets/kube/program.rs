@@ -1,7 +1,8 @@
 //! Programs of this machine that clusters need: Docker, kind, k3d.
 
-use crate::{
-    host::{self, ThisHost, docker, find_program},
+use crate::base::{
+    host,
+    host::{ThisHost, docker, find_program},
     wait::at_most,
 };
 use anyhow::{Context as _, bail};

@@ -10,8 +10,8 @@ use super::{
     source,
 };
 use crate::{
+    base::wait::{Look, Until},
     targets::DEFAULT_CLASS,
-    wait::{Look, Until},
 };
 use anyhow::Context as _;
 use kube::api::{Patch, PatchParams};

@@ -2,8 +2,8 @@
 
 use super::{error::broken, kinds::Kind};
 use crate::{
+    base::wait::{at_most, pause},
     targets::TargetError,
-    wait::{at_most, pause},
 };
 use futures::StreamExt as _;
 use kube::{

@@ -1,6 +1,6 @@
 //! Which users and groups exist in the keeper's user namespace; written by the outer process, from outside.
 
-use crate::host::{ThisHost, id_ranges};
+use crate::base::host::{ThisHost, id_ranges};
 use nix::unistd::{Gid, Pid, Uid};
 use std::{fmt::Write, fs, io, process::Command};
 

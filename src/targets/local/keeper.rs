@@ -8,8 +8,8 @@ use super::{
     status::{self, Stage, Status},
 };
 use crate::{
+    base::wait::{Look, TimedOut, Until},
     targets::image::remove_leftovers,
-    wait::{Look, TimedOut, Until},
 };
 use nix::{
     sched::{CloneFlags, unshare},
@@ -181,7 +181,7 @@ fn await_end(node: &mut Child) -> io::Result<Option<ExitStatus>> {
     const REPORT: Duration = Duration::from_secs(5);
     let began = std::time::Instant::now();
     while node.try_wait()?.is_none() && began.elapsed() < REPORT {
-        crate::wait::block(Duration::from_millis(20));
+        crate::base::wait::block(Duration::from_millis(20));
     }
     node.try_wait()
 }

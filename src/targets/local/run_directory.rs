@@ -2,7 +2,7 @@
 //!
 //! A run directory is in use exactly as long as its `lock` is held: the kernel lets go of it when the keeper dies, however it dies.
 
-use crate::wait::{Look, TimedOut, Until};
+use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
     fcntl::{Flock, FlockArg},
     sys::statfs::{self, TMPFS_MAGIC},

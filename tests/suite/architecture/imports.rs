@@ -3,60 +3,98 @@
 use super::{PAGE, read, sources, support};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::PoisonError,
+    path::Path,
+    sync::{LazyLock, PoisonError},
 };
 
 const BEGIN: &str = "<!-- imports: made from the code; UPDATE=1 cargo test --test suite architecture -->";
 const END: &str = "<!-- end of imports -->";
 
-/// What each file or folder of `folder` imports of the others, whose paths begin with one of `prefixes`; tests may import any.
-pub(super) fn imports(folder: &str, prefixes: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
-    let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for path in sources(folder) {
-        let name = path.to_string_lossy().into_owned();
-        let module = name.trim_start_matches(folder).trim_start_matches('/').split(['/', '.']).next().unwrap_or_default().to_owned();
-        if ["lib", "main", "mod"].contains(&module.as_str()) || name.ends_with("tests.rs") {
-            continue;
-        }
-        let text = read(&path);
-        let code: String = text
-            .split("\n#[cfg(test)]\nmod tests")
-            .next()
-            .unwrap_or_default()
-            .lines()
-            .filter(|line| !line.trim_start().starts_with("//"))
-            .collect();
-        let imported = prefixes.iter().flat_map(|prefix| code.split(*prefix).skip(1)).flat_map(first_names);
-        // `src/lib.rs` gives this ending to the modules that `compat` wraps.
-        let imported = imported.map(|other| other.trim_end_matches("_module").to_owned()).filter(|other| *other != module);
-        all.entry(module.clone()).or_default().extend(imported);
-    }
-    all
+/// The folders whose modules still import each other, and those modules. Add none.
+const CIRCLES: &[(&str, &[&str])] = &[
+    ("src/cli", &["images", "target", "what"]),
+    ("src/manifest/redis", &["relevant", "roles", "stand_in"]),
+    ("src/manifest/render/compose", &["paths", "resolve"]),
+    ("src/rules/causes", &["cache_and_queue_share_redis", "eviction_drops_data"]),
+    ("src/scenario/steps", &["advice", "phrase"]),
+    ("src/scenario/steps/faults", &["failover", "partition"]),
+    ("src/survival/run", &["clients", "route", "shards"]),
+    ("src/survival/traffic", &["comparison", "streams", "strings"]),
+    ("src/survival/traffic/agent", &["connection", "discovery"]),
+    ("src/targets/image_store", &["login", "registry"]),
+    ("src/targets/local", &["keeper", "node", "runtime"]),
+    ("src/targets/local/control", &["cluster", "controllers", "deletion", "kubelet", "pods", "policies"]),
+    ("src/targets/local/control/controllers", &["claims", "scheduler"]),
+    ("src/targets/local/control/kubelet", &["container", "pod"]),
+    ("src/targets/local/runtime", &["cgroup", "container", "facts", "running"]),
+    ("src/verdict", &["survival", "workers"]),
+];
+
+/// The names of a path below `crate`.
+type Module = Vec<String>;
+type Graph = BTreeMap<String, BTreeSet<String>>;
+
+/// Each module of `src`, and the paths that it names outside its tests.
+static PATHS: LazyLock<Vec<(Module, Vec<Module>)>> = LazyLock::new(|| {
+    let files = sources("src").into_iter().map(|file| (module_of(&file), read(&file)));
+    let files = files.filter(|(module, _)| !module.iter().any(|name| name == "tests" || name == "main"));
+    files.map(|(module, text)| (module.clone(), paths(&module, &text))).collect()
+});
+
+fn module_of(path: &Path) -> Module {
+    let path = path.with_extension("");
+    path.iter().skip(1).map(|name| name.to_string_lossy().into_owned()).filter(|name| name != "mod" && name != "lib").collect()
 }
 
-/// The names that begin the paths after `crate::`: one, or those of a group.
-fn first_names(after: &str) -> Vec<String> {
-    let name = |text: &str| text.trim().chars().take_while(|letter| letter.is_alphanumeric() || *letter == '_').collect::<String>();
-    let Some(group) = after.strip_prefix('{') else { return vec![name(after)] };
-    let (mut depth, mut names, mut begin) = (0_i32, Vec::new(), 0);
-    for (at, letter) in group.char_indices() {
-        match letter {
-            '{' => depth += 1,
-            ',' if depth == 0 => names.push(name(&group[std::mem::replace(&mut begin, at + 1)..at])),
-            '}' if depth == 0 => {
-                names.push(name(&group[begin..at]));
-                break;
-            }
-            '}' => depth -= 1,
-            _ => {}
-        }
+/// The paths in a module's text that begin with `crate` or `super`.
+fn paths(module: &[String], text: &str) -> Vec<Module> {
+    let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code = code.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+    let mut found = Vec::new();
+    let mut rest = code.as_str();
+    while let Some(start) = ["crate::", "super::"].iter().filter_map(|word| rest.find(word)).min() {
+        rest = read_tree(&rest[start..], module.to_vec(), &mut found);
     }
-    names.retain(|name| !name.is_empty());
-    names
+    found
+}
+
+/// Reads a path, or a tree of them in braces, and returns the text behind it.
+fn read_tree<'t>(text: &'t str, mut path: Module, found: &mut Vec<Module>) -> &'t str {
+    let text = text.trim_start();
+    if let Some(mut rest) = text.strip_prefix('{') {
+        while !rest.trim_start().starts_with('}') {
+            rest = read_tree(rest, path.clone(), found);
+            rest = rest[rest.find([',', '}']).expect("a closing brace")..].trim_start_matches(',');
+        }
+        return &rest.trim_start()[1..];
+    }
+    let (name, rest) = text.split_at(text.find(|letter: char| !letter.is_alphanumeric() && letter != '_').unwrap_or(text.len()));
+    match name {
+        "crate" => path.clear(),
+        "super" => drop(path.pop()),
+        "self" | "" => {}
+        _ => path.push(name.to_owned()),
+    }
+    if let Some(rest) = rest.strip_prefix("::") {
+        return read_tree(rest, path, found);
+    }
+    found.push(path);
+    rest
+}
+
+/// Which names of a folder each of its files and subfolders imports.
+pub(super) fn imports(folder: &str) -> Graph {
+    let folder = module_of(Path::new(folder));
+    let child = |path: &Module| path.strip_prefix(folder.as_slice())?.first().cloned();
+    let mut graph = Graph::new();
+    for (name, paths) in PATHS.iter().filter_map(|(module, paths)| Some((child(module)?, paths))) {
+        graph.entry(name.clone()).or_default().extend(paths.iter().filter_map(child).filter(|other| *other != name));
+    }
+    graph
 }
 
 /// Everything that a module imports, straight or through others.
-fn reached<'g>(from: &str, graph: &'g BTreeMap<String, BTreeSet<String>>) -> BTreeSet<&'g str> {
+fn reached<'g>(from: &str, graph: &'g Graph) -> BTreeSet<&'g str> {
     let mut reached = BTreeSet::new();
     let mut next: Vec<&str> = graph.get(from).into_iter().flatten().map(String::as_str).collect();
     while let Some(module) = next.pop() {
@@ -67,63 +105,46 @@ fn reached<'g>(from: &str, graph: &'g BTreeMap<String, BTreeSet<String>>) -> BTr
     reached
 }
 
-fn circle(graph: &BTreeMap<String, BTreeSet<String>>) -> Vec<&String> {
-    graph.keys().filter(|module| reached(module, graph).contains(module.as_str())).collect()
+#[test]
+fn no_further_module_imports_itself_through_others() {
+    let folders: BTreeSet<String> = sources("src").iter().filter_map(|file| Some(file.parent()?.to_string_lossy().into_owned())).collect();
+    let graphs: Vec<(&String, Graph)> = folders.iter().map(|folder| (folder, imports(folder))).collect();
+    let mut circles = Vec::new();
+    for (folder, graph) in &graphs {
+        let modules: Vec<&str> = graph.keys().map(String::as_str).filter(|module| reached(module, graph).contains(module)).collect();
+        circles.extend((!modules.is_empty()).then_some((folder.as_str(), modules)));
+    }
+    let known: Vec<(&str, Vec<&str>)> = CIRCLES.iter().map(|(folder, modules)| (*folder, modules.to_vec())).collect();
+    assert_eq!(circles, known, "these modules import each other in a circle");
 }
 
+/// The released names in `src/compat/` resolve below `crate` too.
 #[test]
-fn no_module_imports_itself_through_others() {
-    let graph = imports("src", &["crate::"]);
-    assert!(circle(&graph).is_empty(), "these modules import each other in a circle: {:?}", circle(&graph));
+fn no_module_uses_a_released_path() {
+    let graph = imports("src");
+    for (module, imported) in &graph {
+        let released: Vec<&String> = imported.iter().filter(|name| *name == "compat" || !graph.contains_key(*name)).collect();
+        assert!(released.is_empty(), "{module} imports {released:?}, which is for other crates");
+    }
 }
 
 /// The type `World` aside, to which every phrase speaks.
 #[test]
-fn no_subject_of_phrases_imports_itself_through_others() {
-    let graph = imports("src/steps", &["steps::"]);
-    assert!(circle(&graph).is_empty(), "these parts of src/steps import each other in a circle: {:?}", circle(&graph));
+fn the_stage_imports_no_steps() {
+    let graph = imports("src/scenario/steps");
+    assert!(reached("redis", &graph).contains("stage"), "the imports were not read: {graph:?}");
     let below: Vec<&str> = reached("stage", &graph).into_iter().filter(|name| graph.contains_key(*name)).collect();
     assert!(below.is_empty(), "the stage knows no phrases, and imports {below:?}");
 }
 
 #[test]
-fn no_file_of_the_cluster_target_imports_itself_through_others() {
-    let graph = imports("src/targets/kube", &["super::", "kube::"]);
-    assert!(reached("scenario", &graph).contains("cluster"), "the imports were not read: {graph:?}");
-    assert!(circle(&graph).is_empty(), "these parts of src/targets/kube import each other in a circle: {:?}", circle(&graph));
-}
-
-#[test]
-fn no_file_of_gate_or_fix_imports_itself_through_others() {
-    for (folder, from, to) in [("src/gate", "sets", "request"), ("src/fix", "search", "trial")] {
-        let graph = imports(folder, &["super::"]);
-        assert!(reached(from, &graph).contains(to), "the imports were not read: {graph:?}");
-        assert!(circle(&graph).is_empty(), "these parts of {folder} import each other in a circle: {:?}", circle(&graph));
-    }
-}
-
-#[test]
 fn observations_and_checks_do_not_import_what_runs_an_event() {
-    let graph = imports("src/survival", &["super::", "survival::"]);
+    let graph = imports("src/survival");
     assert!(reached("injectors", &graph).contains("check"), "the imports were not read: {graph:?}");
-    assert!(circle(&graph).is_empty(), "these parts of src/survival import each other in a circle: {:?}", circle(&graph));
     for pure in ["check", "events", "observation"] {
         for live in ["deployment", "injectors", "login", "run"] {
             assert!(!reached(pure, &graph).contains(live), "survival::{pure} imports survival::{live}");
         }
-    }
-}
-
-#[test]
-fn no_part_of_manifest_imports_itself_through_others() {
-    for (folder, prefix, from, to) in [
-        ("src/manifest", "manifest::", "load", "release"),
-        ("src/manifest/redis/roles", "roles::", "program", "script"),
-        ("src/manifest/render/release", "release::", "in_force", "install"),
-    ] {
-        let graph = imports(folder, &["super::", prefix]);
-        assert!(reached(from, &graph).contains(to), "the imports were not read: {graph:?}");
-        assert!(circle(&graph).is_empty(), "these parts of {folder} import each other in a circle: {:?}", circle(&graph));
     }
 }
 
@@ -133,7 +154,7 @@ fn the_picture_of_the_imports_is_drawn_from_the_code() {
     let page = read("ARCHITECTURE.md");
     let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the picture's beginning");
     let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the picture's end");
-    let graph = imports("src", &["crate::"]);
+    let graph = imports("src");
     let mut picture = String::from("\n```mermaid\nflowchart LR\n");
     for (module, imported) in &graph {
         // An arrow that others already make is left out.
@@ -148,7 +169,8 @@ fn the_picture_of_the_imports_is_drawn_from_the_code() {
 }
 
 #[test]
-fn names_are_found_in_groups_and_alone() {
-    assert_eq!(first_names("{ a::{b, c}, d, e::f as g, }; crate"), ["a", "d", "e"]);
-    assert_eq!(first_names("wait::Until;"), ["wait"]);
+fn paths_are_found_in_groups_and_alone() {
+    let text = "use super::{super::a::{self, b as c}, d::*, };\n// crate::no\nfn e() { crate::wait::Until::within(1) }";
+    let found: Vec<String> = paths(&["x".into(), "y".into(), "z".into()], text).iter().map(|path| path.join("::")).collect();
+    assert_eq!(found, ["x::a", "x::a::b", "x::y::d", "wait::Until::within"]);
 }

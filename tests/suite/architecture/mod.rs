@@ -45,22 +45,23 @@ fn sources(folder: &str) -> Vec<PathBuf> {
     found
 }
 
-/// A module: a file directly in `src/`, or a folder with its `mod.rs`, those of targets and systems among them.
+/// The first line of each folder's `mod.rs`.
 fn modules() -> BTreeMap<String, String> {
-    let mut modules = BTreeMap::new();
+    let files = sources("src").into_iter().filter(|path| path.ends_with("mod.rs") && !path.ends_with("tests/mod.rs"));
+    let first_line = |path: PathBuf| {
+        let (name, text) = (path.to_string_lossy(), read(&path));
+        let sentence = text.lines().next().and_then(|line| line.strip_prefix("//! "));
+        let sentence = sentence.unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
+        (name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned())
+    };
+    files.map(first_line).collect()
+}
+
+#[test]
+fn a_folder_s_module_is_its_mod_rs() {
     for path in sources("src") {
-        let name = path.to_string_lossy().replace('\\', "/");
-        let depth = name.matches('/').count();
-        let is_module = depth == 1
-            || (name.ends_with("/mod.rs")
-                && (depth == 2 || (depth == 3 && name.starts_with("src/systems/")) || name.starts_with("src/targets/")));
-        if is_module && name != "src/lib.rs" && name != "src/main.rs" {
-            let first = read(&path).lines().next().unwrap_or_default().to_owned();
-            let sentence = first.strip_prefix("//! ").unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
-            modules.insert(name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned());
-        }
+        assert!(!root().join(path.with_extension("")).is_dir(), "move {} into its folder, as mod.rs", path.display());
     }
-    modules
 }
 
 #[test]
@@ -70,7 +71,7 @@ fn the_map_is_made_from_the_modules_own_first_sentences() {
     let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the map's beginning");
     let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the map's end");
     let mut map = String::from("\n| module | responsibility |\n|---|---|\n");
-    for (module, sentence) in modules() {
+    for (module, sentence) in modules().into_iter().filter(|(folder, _)| folder.matches('/').count() <= 3) {
         map.push_str(&format!("| `{module}` | {sentence} |\n"));
     }
     support::same_as_file("ARCHITECTURE.md", &format!("{before}{BEGIN}{map}{END}{after}"));
@@ -151,13 +152,12 @@ fn names(line: &str, dependency: &str) -> bool {
 
 /// Whether a module of ours goes by the dependency's name in this file: `mod base64;`, `use super::{base64, …}`.
 fn is_our_own(text: &str, dependency: &str) -> bool {
-    text.split(';').map(|statement| statement.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<String>()).any(
-        |statement| {
-            let statement = statement.trim().trim_start_matches("pub ").trim_start_matches("pub(super) ").trim_start_matches("pub(crate) ");
-            let ours = ["mod ", "use crate::", "use super::", "use self::"].iter().any(|start| statement.starts_with(start));
-            ours && statement.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|word| word == dependency)
-        },
-    )
+    let code: String = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+    code.split(';').any(|statement| {
+        let ours = ["use crate::", "use super::", "use self::"].iter().find_map(|start| statement.split_once(start));
+        let mut names = ours.into_iter().flat_map(|(_, names)| names.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
+        statement.ends_with(&format!("mod {dependency}")) || names.any(|name| name == dependency)
+    })
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn only_its_owners_import_a_dependency() {
 #[test]
 fn only_wait_sleeps() {
     for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
-        if path == Path::new("src/wait/mod.rs") || path == Path::new("tests/suite/architecture/mod.rs") {
+        if path == Path::new("src/base/wait/mod.rs") || path == Path::new("tests/suite/architecture/mod.rs") {
             continue;
         }
         for (number, line) in read(&path).lines().enumerate() {
@@ -206,7 +206,7 @@ fn only_one_module_lists_the_words_for_secrets() {
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().replace("\",\n", "\",");
         for line in code.lines() {
             let listed: Vec<_> = WORDS.iter().filter(|word| line.contains(&format!("\"{word}\""))).collect();
-            assert!(listed.len() < 2, "{} lists {listed:?}: ask src/redact/names.rs", path.display());
+            assert!(listed.len() < 2, "{} lists {listed:?}: ask src/base/redact/names.rs", path.display());
         }
     }
 }

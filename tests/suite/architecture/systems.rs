@@ -4,7 +4,7 @@ use super::{imports::imports, read, root, sources};
 use std::{collections::BTreeSet, fs};
 
 /// In these files `mcp` is the protocol or the released key of the config file.
-const OF_THE_PROTOCOL: [&str; 3] = ["src/config/mod.rs", "src/traffic/mcp.rs", "src/traffic/mod.rs"];
+const OF_THE_PROTOCOL: [&str; 3] = ["src/config/mod.rs", "src/survival/traffic/mcp.rs", "src/survival/traffic/mod.rs"];
 
 fn folders(parent: &str) -> BTreeSet<String> {
     let entries = fs::read_dir(root().join(parent)).expect("a folder").map(|entry| entry.expect("an entry"));
@@ -41,12 +41,9 @@ fn each_folder_is_in_the_register_and_has_features_and_manifests() {
 
 #[test]
 fn only_the_released_paths_import_a_system() {
-    let graph = imports("src", &["crate::"]);
+    let graph = imports("src");
     let importers = |module: &str| graph.keys().filter(|other| graph[*other].contains(module)).collect::<Vec<_>>();
-    assert_eq!(importers("systems"), ["compat"], "ask src/built_in.rs instead");
-    for released in ["compat", "servers", "target"] {
-        assert!(importers(released).is_empty(), "{:?} import {released}, which is for other crates", importers(released));
-    }
+    assert_eq!(importers("systems"), ["compat"], "ask src/plan/built_in.rs instead");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `check` shows no part of a made-up password, in whatever form it is written.
 
-#[path = "../../../src/redact/made_up.rs"]
+#[path = "../../../src/base/redact/made_up.rs"]
 mod made_up;
 
 use super::shell;

@@ -2,11 +2,11 @@
 
 use super::unresolved::{CLOSE, OPEN, is_open, shown, unknown};
 use crate::{
+    base::redact::names::{CREDENTIALS, holds},
     manifest::{
         Place,
         object::guard::{Guard, Refused},
     },
-    redact::names::{CREDENTIALS, holds},
 };
 use std::collections::BTreeMap;
 

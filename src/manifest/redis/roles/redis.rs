@@ -7,8 +7,8 @@ use super::{
     unresolved::{is_open, shown, unknown},
 };
 use crate::{
+    base::redact::names::{Kind, mentions},
     manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard},
-    redact::names::{Kind, mentions},
 };
 use serde_json::Value;
 

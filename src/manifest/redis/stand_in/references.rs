@@ -2,11 +2,11 @@
 
 use super::{Draft, key, words};
 use crate::{
+    base::redact::names::{ANY, mentions},
     manifest::{
         Container, ObjectKey, Place, Workload,
         object::json::{every_text, has, list, map, text},
     },
-    redact::names::{ANY, mentions},
 };
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! What stands in an entry that no file holds: the address of the set's own Redis where its name asks for one, else a random word.
 
 use crate::{
+    base::redact::names::{Kind, usual_words},
     manifest::{ManifestSet, ObjectKey, Roles, redis::roles::ServicePort},
-    redact::names::{Kind, usual_words},
 };
 use std::{
     hash::{BuildHasher, RandomState},

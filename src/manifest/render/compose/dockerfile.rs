@@ -2,6 +2,7 @@
 
 use super::Project;
 use crate::{
+    base::trust,
     manifest::{
         ImageRef,
         object::{
@@ -9,7 +10,6 @@ use crate::{
             json::{list, map, text},
         },
     },
-    trust,
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

@@ -7,6 +7,7 @@ use super::{
     variables::{Variables, interpolate},
 };
 use crate::{
+    base::trust,
     manifest::{
         ManifestError, Place,
         object::{
@@ -16,7 +17,6 @@ use crate::{
         },
         redis::concern::is_password,
     },
-    trust,
 };
 use serde_json::{Value, json};
 use std::{

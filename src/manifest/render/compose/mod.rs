@@ -35,6 +35,7 @@ use self::{
     written::{File, Written},
 };
 use crate::{
+    base::trust,
     manifest::{
         Edit, Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
@@ -48,7 +49,6 @@ use crate::{
             roles::{Redis, Server, Volume},
         },
     },
-    trust,
 };
 pub(crate) use application::{Restart, UNBUILT_IMAGE};
 pub(crate) use development::Development;

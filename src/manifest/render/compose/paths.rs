@@ -7,6 +7,7 @@ use super::{
     written::File,
 };
 use crate::{
+    base::trust,
     manifest::{
         object::{
             files,
@@ -15,7 +16,6 @@ use crate::{
         redis::concern::{is_compose, is_redis_service, mentions_redis},
         render::release::is_values_file,
     },
-    trust,
 };
 use serde_json::Value;
 use std::{

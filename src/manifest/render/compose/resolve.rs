@@ -14,6 +14,7 @@ use super::{
     written::File,
 };
 use crate::{
+    base::trust,
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -23,7 +24,6 @@ use crate::{
             pointer,
         },
     },
-    trust,
 };
 use serde_json::{Value, json};
 use std::{

@@ -6,6 +6,7 @@ use super::{
     service::{POD, Pod, append},
 };
 use crate::{
+    base::trust,
     manifest::{
         ManifestError, ManifestSet, Object, Place, Roles,
         object::{
@@ -15,7 +16,6 @@ use crate::{
         },
         redis::roles::{Redis, Volume},
     },
-    trust,
 };
 use serde_json::{Value, json};
 use std::{

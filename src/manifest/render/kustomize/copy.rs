@@ -2,12 +2,12 @@
 
 use super::{Build, RENDERED_CHARTS};
 use crate::{
+    base::trust,
     manifest::{
         ManifestSet,
         object::{files, json::list, pointer},
         render::{kustomization::Kustomization, origin::PARENT},
     },
-    trust,
 };
 use serde_json::{Value, json};
 use std::{

@@ -1,4 +1,6 @@
-//! Reads a kustomization that only lists releases and other objects without pods. A GitOps repository has hundreds of them, and starting
+//! Reads a kustomization that only lists releases and other objects without pods.
+//!
+//! A GitOps repository has hundreds of them, and starting
 //! kustomize for each takes most of a run. In any doubt kustomize builds it, and reports the mistakes.
 
 mod generators;

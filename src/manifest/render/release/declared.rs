@@ -129,7 +129,7 @@ impl Declared {
             .chain([format!("{at}/template/spec/source/path")]);
         let folders = folders
             .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?))
-            .filter(|path| crate::trust::is_inside(path) && !argo::means_another_root(&part, path));
+            .filter(|path| crate::base::trust::is_inside(path) && !argo::means_another_root(&part, path));
         let is_remote_redis =
             matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
         Self {
@@ -244,5 +244,5 @@ fn values_files(from: &Path, declaration: &serde_json::Value) -> Vec<PathBuf> {
         name.find(['{', '*']).map_or(Some(name), |pattern| Some(name[..pattern].rsplit_once('/')?.0))
     });
     let names = names.filter(|name| !name.trim_matches(['.', '/']).is_empty());
-    names.filter_map(|name| repository::path(from, name)).filter(|path| crate::trust::is_inside(path)).collect()
+    names.filter_map(|name| repository::path(from, name)).filter(|path| crate::base::trust::is_inside(path)).collect()
 }

@@ -2,13 +2,11 @@
 
 use super::{ChartOptions, Remote};
 use crate::{
+    base::{redact::Redactor, trust, trust::REMEDY},
     manifest::{
         object::json::text,
         render::{hosts, hosts::Failure, program},
     },
-    redact::Redactor,
-    trust,
-    trust::REMEDY,
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -32,7 +30,7 @@ pub(super) fn knows(repository: &str) -> bool {
 
 /// Runs Helm, and returns its output or its error.
 pub(super) async fn helm(arguments: &[OsString]) -> Result<String, String> {
-    let helm = which::which("helm").map_err(|_| format!("`helm` is not on the PATH: install it with {}", crate::remedy::HELM))?;
+    let helm = which::which("helm").map_err(|_| format!("`helm` is not on the PATH: install it with {}", crate::base::remedy::HELM))?;
     Ok(program::run(&helm, arguments).await.map_err(|error| error.to_string())??.text)
 }
 

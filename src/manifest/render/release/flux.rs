@@ -6,6 +6,7 @@ use super::{
     variables::Variables,
 };
 use crate::{
+    base::redact::names::{Kind, holds},
     manifest::{
         Object,
         object::{
@@ -16,7 +17,6 @@ use crate::{
         redis::concern::mentions_redis,
         render::overlay::Overlay,
     },
-    redact::names::{Kind, holds},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, path::PathBuf};

@@ -2,8 +2,8 @@
 
 use super::values::Set;
 use crate::{
+    base::redact::{REDACTED, Redactor, is_switch, looks_random, names},
     manifest::Object,
-    redact::{REDACTED, Redactor, is_switch, looks_random, names},
 };
 use std::sync::OnceLock;
 

@@ -4,8 +4,8 @@ use super::{
     ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, given, render::Prepared, values::Searches, variables::Unresolved,
 };
 use crate::{
+    base::redact::Redactor,
     manifest::{ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below},
-    redact::Redactor,
 };
 use futures::{StreamExt as _, stream};
 use std::{collections::BTreeSet, path::PathBuf};

@@ -2,6 +2,7 @@
 
 use super::ChartOptions;
 use crate::{
+    base::trust,
     manifest::{
         Object, Place,
         object::{
@@ -11,7 +12,6 @@ use crate::{
         },
         redis::concern::is_of_tools,
     },
-    trust,
 };
 use serde_json::json;
 use std::{

@@ -2,11 +2,11 @@
 
 use super::budget::Budget;
 use crate::{
+    base::trust,
     manifest::{
         ManifestSet, Object, Place,
         object::{files, json, pointer, tree::YamlError, yaml},
     },
-    trust,
 };
 use serde_json::Value;
 use std::{

@@ -10,11 +10,11 @@ use super::{
     wanted::{Rendering, Want, Wanted, settings},
 };
 use crate::{
-    manifest::{Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer},
-    redact::{
+    base::redact::{
         Redactor,
         names::{Kind, mentions},
     },
+    manifest::{Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer},
     rules::{Facts, check},
     verdict::finding::{Finding, Severity},
 };

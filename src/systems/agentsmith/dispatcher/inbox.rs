@@ -1,7 +1,7 @@
 //! Waits for jobs that other programs push onto a list.
 
 use super::{jobs::Jobs, settings::Settings};
-use crate::example_server::{causes, every};
+use crate::plan::example_server::{causes, every};
 use redis::{AsyncConnectionConfig, Client};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 

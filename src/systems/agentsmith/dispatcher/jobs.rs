@@ -1,7 +1,7 @@
 //! Jobs: what state each is in, and what moves it on.
 
 use super::bus::Bus;
-use crate::example_server::{causes, every};
+use crate::plan::example_server::{causes, every};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,

@@ -17,5 +17,5 @@ pub(super) async fn serve() -> anyhow::Result<()> {
     let jobs = Arc::new(jobs::Jobs::new(bus::Bus::new(settings.clone())?));
     tokio::spawn(inbox::listen(Arc::clone(&jobs), settings));
     tokio::spawn(jobs::watch(Arc::clone(&jobs)));
-    crate::example_server::answer(port, web::routes(jobs)).await
+    crate::plan::example_server::answer(port, web::routes(jobs)).await
 }

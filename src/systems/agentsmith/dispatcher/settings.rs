@@ -1,6 +1,6 @@
 //! What the environment asks for.
 
-use crate::example_server::variable;
+use crate::plan::example_server::variable;
 use anyhow::{Context as _, bail};
 use std::time::Duration;
 

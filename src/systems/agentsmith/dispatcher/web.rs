@@ -1,7 +1,7 @@
 //! The dispatcher's HTTP interface.
 
 use super::jobs::{Job, Jobs};
-use crate::example_server::causes;
+use crate::plan::example_server::causes;
 use axum::{
     Json, Router,
     extract::{Path, State},

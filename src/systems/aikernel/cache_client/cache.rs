@@ -8,7 +8,7 @@ use super::{
     settings::Settings,
     statistics::Statistics,
 };
-use crate::example_server::causes;
+use crate::plan::example_server::causes;
 use anyhow::Context as _;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use std::{

@@ -1,7 +1,7 @@
 //! Takes out of the cache what has changed, and goes on until that is sure to last.
 
 use super::master::Master;
-use crate::example_server::every;
+use crate::plan::example_server::every;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},

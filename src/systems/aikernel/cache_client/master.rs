@@ -1,7 +1,7 @@
 //! The connection to the master: found by asking, given up when it breaks or hangs, and recreated in the background.
 
 use super::connection_string::Servers;
-use crate::example_server::{causes, every};
+use crate::plan::example_server::{causes, every};
 use anyhow::{Context as _, anyhow, bail};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo as _, RedisConnectionInfo,

@@ -22,7 +22,7 @@ pub(super) async fn serve() -> anyhow::Result<()> {
     let port = settings.http_port;
     let cache = Arc::new(cache::Cache::new(settings));
     tokio::select! {
-        served = crate::example_server::answer(port, web::routes(Arc::clone(&cache))) => served,
+        served = crate::plan::example_server::answer(port, web::routes(Arc::clone(&cache))) => served,
         refused = cache.master.stay_connected() => Err(refused.context("there is no Redis, and abortConnect is true")),
         () = cache.invalidations.deliver(&cache.master) => Ok(()),
         () = cache.statistics.publish() => Ok(()),

@@ -1,7 +1,7 @@
 //! What the document's `appsettings.json` and the environment ask for.
 
 use super::{catalogue::Kind, connection_string::Servers};
-use crate::example_server::variable;
+use crate::plan::example_server::variable;
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use std::fs;

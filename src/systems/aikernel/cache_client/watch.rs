@@ -5,7 +5,7 @@ use super::{
     catalogue::{CHANGING, Kind, Thing, since_epoch, version_of},
     workload::Part,
 };
-use crate::example_server::every;
+use crate::plan::example_server::every;
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -1,9 +1,8 @@
 //! Steps of the vocabulary, with the key prefix of the cache.
 
 use crate::{
-    steps::{Step, World},
-    survival::run,
-    traffic::Kind,
+    scenario::steps::{Step, World},
+    survival::{run, traffic::Kind},
 };
 use cucumber::given;
 

@@ -1,8 +1,8 @@
 //! Steps about the rewrite of the append-only file.
 
 use crate::{
-    steps::{Step, World},
-    traffic::Load,
+    scenario::steps::{Step, World},
+    survival::traffic::Load,
 };
 use cucumber::{then, when};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Mutants of `mcp/persistence-setup`.
 
-use crate::mutants::{
+use crate::plan::mutants::{
     Change, Killer, Mutant,
     change::{CONTAINER, claim_becomes_empty_dir, more_options, object, option, push, redis_workload, set, set_in_redis, with, without},
 };

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{ManifestSet, Object},
-    mutants::{
+    plan::mutants::{
         Change, Killer, Mutant,
         change::{CONTAINER, add_variable, claim_becomes_empty_dir, object, option, redis_workload, set, text},
     },

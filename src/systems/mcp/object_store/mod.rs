@@ -5,7 +5,7 @@
 
 pub(super) mod signature;
 
-use crate::time::rfc3339;
+use crate::base::time::rfc3339;
 use anyhow::{Context as _, bail};
 use axum::{
     extract::Request,
@@ -32,7 +32,7 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
         let (keys, folder) = (Arc::clone(&keys), Arc::clone(&folder));
         async move { answered(&Account { name: &keys.0, secret: &keys.1 }, &folder, &request) }
     };
-    crate::example_server::answer(port, axum::Router::new().fallback(answer)).await
+    crate::plan::example_server::answer(port, axum::Router::new().fallback(answer)).await
 }
 
 fn answered(account: &Account<'_>, folder: &Path, request: &Request) -> Response {

@@ -49,7 +49,7 @@ async fn answer(default_port: u16, server: Server) -> anyhow::Result<()> {
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();
     let mcp = StreamableHttpService::new(move || Ok(server.clone()), Arc::new(LocalSessionManager::default()), config);
     // Alive and ready without Redis: it goes on with the tenants that it has.
-    crate::example_server::answer(
+    crate::plan::example_server::answer(
         port,
         axum::Router::new().route("/healthz", axum::routing::get(async || "alive")).route_service("/mcp", mcp),
     )

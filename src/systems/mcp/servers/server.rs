@@ -1,7 +1,7 @@
 //! The tools of a server with tenants, over MCP.
 
 use super::{backends::Backend, tenants::Tenants};
-use crate::example_server::causes;
+use crate::plan::example_server::causes;
 use async_trait::async_trait;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,

@@ -6,7 +6,7 @@ use super::{
     settings::Settings,
     store::{Store, Trouble},
 };
-use crate::example_server::every;
+use crate::plan::example_server::every;
 use anyhow::{Context as _, anyhow, bail};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};

@@ -1,9 +1,8 @@
 //! Steps that write the keys of tenants without a server.
 
 use crate::{
-    steps::{Step, World},
-    survival::run,
-    traffic::Kind,
+    scenario::steps::{Step, World},
+    survival::{run, traffic::Kind},
 };
 use cucumber::given;
 

@@ -3,7 +3,7 @@
 use super::tenants::missing_server;
 use crate::{
     manifest::{ObjectKey, Workload},
-    steps::{
+    scenario::steps::{
         Failure, Step, World,
         phrase::rows,
         stage::services::{services, targets},

@@ -2,8 +2,10 @@
 
 use crate::{
     manifest::{Place, words},
-    runbook::{Document, Row, Table},
-    steps::{Failure, Step, World, phrase::rows},
+    scenario::{
+        runbook::{Document, Row, Table},
+        steps::{Failure, Step, World, phrase::rows},
+    },
 };
 use cucumber::{gherkin, then};
 use std::collections::{BTreeMap, BTreeSet};

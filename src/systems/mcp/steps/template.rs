@@ -3,7 +3,7 @@
 use super::tenants::Register;
 use crate::{
     manifest::{ManifestSet, Object, Place, words},
-    steps::{Failure, Step, World},
+    scenario::steps::{Failure, Step, World},
     systems::mcp::workloads,
 };
 use cucumber::when;

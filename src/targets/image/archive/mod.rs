@@ -10,7 +10,7 @@ mod program;
 pub(super) mod tools;
 
 use super::{Image, reference};
-use crate::image::STANDS_FOR;
+use crate::targets::image_store::STANDS_FOR;
 use layer::Layer;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};

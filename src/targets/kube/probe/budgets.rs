@@ -2,6 +2,7 @@
 
 use super::unclear;
 use crate::{
+    base::wait::Look,
     manifest::json,
     targets::{
         TargetError,
@@ -11,7 +12,6 @@ use crate::{
             error::{broken, is_of_a_budget},
         },
     },
-    wait::Look,
 };
 use serde_json::{Value, json};
 

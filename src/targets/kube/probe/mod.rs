@@ -9,13 +9,13 @@ use super::{
     our_pod::{NOBODY, OurPod, START, restricted, unscheduled, without_image},
 };
 use crate::{
+    base::wait::Look,
     manifest::json,
     targets::{
         TargetError,
         image::GLUTTON,
         status::{ContainerState, ContainerStatus},
     },
-    wait::Look,
 };
 use serde_json::{Value, json};
 use std::time::Duration;

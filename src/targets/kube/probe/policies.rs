@@ -2,6 +2,7 @@
 
 use super::unclear;
 use crate::{
+    base::wait::{Look, Until},
     manifest::json,
     targets::{
         TargetError,
@@ -12,7 +13,6 @@ use crate::{
             our_pod::{OurPod, START},
         },
     },
-    wait::{Look, Until},
 };
 use serde_json::json;
 use std::{

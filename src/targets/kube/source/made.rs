@@ -1,9 +1,12 @@
 //! Clusters that a tool makes for the run: their nodes are containers of this machine's Docker.
 
 use crate::{
-    host::{
-        self, Check, Host, ThisHost,
-        docker::{BR_NETFILTER, CGROUP_V2, DAEMON, INOTIFY_LIMITS, NODE_IMAGE},
+    base::{
+        host,
+        host::{
+            Check, Host, ThisHost,
+            docker::{BR_NETFILTER, CGROUP_V2, DAEMON, INOTIFY_LIMITS, NODE_IMAGE},
+        },
     },
     manifest::ImageRef,
     targets::{
@@ -285,7 +288,7 @@ impl Made {
         let inspect = ["image", "inspect", "--format", "{{.ID}}", image];
         // After any other error, a pull could replace the user's build.
         match self.docker.run(&inspect, TIMEOUT).await {
-            Err(error) if crate::image::Docker::lacks_image(&error.to_string()) => {}
+            Err(error) if crate::targets::image_store::Docker::lacks_image(&error.to_string()) => {}
             id => return id.map(Ok),
         }
         match self.docker.run(&["pull", "--quiet", image], PULL).await {
@@ -381,7 +384,7 @@ pub(in crate::targets::kube) async fn delete(tool: &str, name: &str) -> anyhow::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::recorded::Recorded;
+    use crate::base::host::recorded::Recorded;
     use rstest::rstest;
     use std::fs;
 

@@ -1,6 +1,6 @@
 //! The wall clock as fields of API objects have it.
 
-use crate::time;
+use crate::base::time;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 

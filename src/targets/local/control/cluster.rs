@@ -11,14 +11,14 @@ use super::{
     store::Store,
 };
 use crate::{
-    image::Pull,
+    base::wait::pause,
     manifest::{ImageRef, ObjectKey},
     targets::{
         Skip, TargetError,
+        image_store::Pull,
         links::Cuts,
         local::runtime::{Isolation, Names, Network, storage},
     },
-    wait::pause,
 };
 use serde_json::{Value, json};
 use std::{

@@ -15,13 +15,12 @@ use super::{
     users,
 };
 use crate::{
-    image::Pull,
+    base::wait::{Look, Until},
     manifest::{Object, ObjectKey, Place},
     targets::{
         Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Process, RESTARTS, Target,
-        TargetError, Unsupported, Volume, capacity, image::CLIENT_IMAGE, permanent_obstacle, schedulable,
+        TargetError, Unsupported, Volume, capacity, image::CLIENT_IMAGE, image_store::Pull, permanent_obstacle, schedulable,
     },
-    wait::{Look, Until},
 };
 use async_trait::async_trait;
 use nix::sys::signal::Signal;

@@ -1,7 +1,7 @@
 //! Why a run could not enter its node, each with the remedy that fits what was refused here.
 
 use super::super::status::Stage;
-use crate::host::{ThisHost, pods::namespaces_remedy};
+use crate::base::host::{ThisHost, pods::namespaces_remedy};
 use std::io;
 
 /// Why the node could not be entered.

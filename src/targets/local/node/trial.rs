@@ -1,7 +1,7 @@
 //! Enters the node as a run does, and reports what works there, for the check of the host.
 
 use super::{super::runtime::facts, EnterError, through_keeper};
-use crate::host::pods::Trial;
+use crate::base::host::pods::Trial;
 use std::{
     io,
     process::{Command, ExitCode, Stdio},

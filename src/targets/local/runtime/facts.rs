@@ -1,7 +1,7 @@
 //! What this machine lets us do, found by trying once.
 
 use super::{super::node, cgroup};
-use crate::host::{find_program, pods};
+use crate::base::host::{find_program, pods};
 use std::{
     fs,
     os::unix::fs::chown,

@@ -45,7 +45,7 @@ async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>
         && ["NOAUTH", "Unable to AUTH"].iter().any(|refusal| String::from_utf8_lossy(&page).contains(refusal))
         && !pipe.ready(Interest::READABLE).await?.is_read_closed()
     {
-        crate::wait::pause(PER_REFUSED_PAGE).await;
+        crate::base::wait::pause(PER_REFUSED_PAGE).await;
     }
     Ok((!page.is_empty()).then(|| (io::Cursor::new(page), pipe)))
 }

@@ -1,6 +1,6 @@
 //! The processes of a container as the node's `/proc` shows them: who they are, stopping and ending them.
 
-use crate::wait::{Look, TimedOut, Until};
+use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

@@ -1,4 +1,6 @@
-//! Reads start scripts as texts: every command in the order in which it is written, with what the manifests fill in. It runs nothing and leaves
+//! Reads start scripts as texts: every command in the order in which it is written, with what the manifests fill in.
+//!
+//! It runs nothing and leaves
 //! no branch out; what depends on the running container stays open, and the running Redis reports it.
 
 mod command;

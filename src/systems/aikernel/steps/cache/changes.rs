@@ -2,9 +2,9 @@
 
 use super::{Service, Use};
 use crate::{
-    steps::{Failure, Step, World},
-    traffic::Limits,
-    wait::{Look, Until, pause},
+    base::wait::{Look, Until, pause},
+    scenario::steps::{Failure, Step, World},
+    survival::traffic::Limits,
 };
 use cucumber::{given, then};
 use futures::future::try_join_all;

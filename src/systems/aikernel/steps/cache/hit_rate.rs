@@ -2,8 +2,8 @@
 
 use super::{Service, Status, Use};
 use crate::{
-    steps::{Failure, Step, World, redis::memory::figure},
-    traffic::Limits,
+    scenario::steps::{Failure, Step, World, redis::memory::figure},
+    survival::traffic::Limits,
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;

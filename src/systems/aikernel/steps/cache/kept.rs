@@ -2,8 +2,8 @@
 
 use super::{Thing, Use};
 use crate::{
-    steps::{Failure, Step, World, phrase::rows},
-    traffic::{Answer, Bytes, Value},
+    scenario::steps::{Failure, Step, World, phrase::rows},
+    survival::traffic::{Answer, Bytes, Value},
 };
 use cucumber::{gherkin, then, when};
 use std::time::{Duration, Instant};

@@ -7,12 +7,14 @@ mod statistics;
 mod timeouts;
 
 use crate::{
-    fault::key_of,
+    base::wait::{Look, Until},
     manifest::{ObjectKey, Place, Workload, roles::ContainerId},
-    steps::{Failure, Step, World, stage::Stage},
+    scenario::steps::{Failure, Step, World, stage::Stage},
+    survival::{
+        fault::key_of,
+        traffic::{Client, HttpRequest, Limits},
+    },
     targets::status::ContainerStatus,
-    traffic::{Client, HttpRequest, Limits},
-    wait::{Look, Until},
 };
 use cucumber::{given, then};
 use serde::{Deserialize, de::DeserializeOwned};

@@ -2,12 +2,14 @@
 
 use super::Service;
 use crate::{
+    base::wait::{Look, Until},
     manifest::Place,
-    monitoring::Sample,
-    steps::{Failure, Step, World},
+    scenario::{
+        monitoring::Sample,
+        steps::{Failure, Step, World},
+    },
+    survival::traffic::Limits,
     systems::aikernel::METRICS,
-    traffic::Limits,
-    wait::{Look, Until},
 };
 use cucumber::then;
 use futures::future::try_join_all;

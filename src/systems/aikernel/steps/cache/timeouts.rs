@@ -2,7 +2,7 @@
 
 use super::{Service, Status, has_not_ended};
 use crate::{
-    steps::{Failure, Step, World},
+    scenario::steps::{Failure, Step, World},
     survival::run::{FaultKind, Run},
 };
 use cucumber::{then, when};

@@ -1,7 +1,7 @@
 //! Tenants with an account at an object store each, as MinIO and S3 have them.
 
 use super::{Backend, exposed};
-use crate::{systems::mcp::object_store::signature::Account, time::written};
+use crate::{base::time::written, systems::mcp::object_store::signature::Account};
 use anyhow::{Context as _, bail};
 use axum::body::Body;
 use http::{Request, StatusCode, Uri, header::HOST};

@@ -1,9 +1,9 @@
 //! Reads what tools answer and what servers store. The documents prescribe no format for either.
 
 use crate::{
+    base::redact::names::{ANY, mentions},
     manifest::words,
-    redact::names::{ANY, mentions},
-    traffic::Called,
+    survival::traffic::Called,
 };
 use serde_json::Value;
 

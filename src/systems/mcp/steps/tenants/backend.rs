@@ -4,7 +4,7 @@ use super::{Register, Server};
 use crate::{
     config::mcp::ServerKind,
     manifest::words,
-    steps::{
+    scenario::steps::{
         Step, World,
         manifests::pods::lone_pod,
         stage::{Stage, admission::admit_to},

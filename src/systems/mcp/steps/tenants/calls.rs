@@ -8,9 +8,9 @@ use super::{
     tools::{Invocation, Purpose},
 };
 use crate::{
-    steps::{Failure, Step, World},
-    traffic::{Called, HttpRequest},
-    wait::{Look, Until},
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World},
+    survival::traffic::{Called, HttpRequest},
 };
 use cucumber::{gherkin, then, when};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{ObjectKey, Place, Workload, json::list},
-    steps::{
+    scenario::steps::{
         Failure, Step, World,
         stage::{Stage, variants::edit::put},
     },

@@ -10,7 +10,7 @@ mod server;
 mod stored;
 mod tools;
 
-use crate::{manifest::ObjectKey, targets::ContainerRef, traffic::Called};
+use crate::{manifest::ObjectKey, survival::traffic::Called, targets::ContainerRef};
 use serde_json::Value;
 use server::Server;
 pub(super) use server::missing_server;

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     config::mcp::ServerKind,
-    steps::{Failure, Step, World, phrase::rows},
-    traffic::Called,
+    scenario::steps::{Failure, Step, World, phrase::rows},
+    survival::traffic::Called,
 };
 use cucumber::{gherkin, given, then, when};
 use serde_json::Value;

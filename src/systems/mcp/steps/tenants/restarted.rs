@@ -8,14 +8,17 @@ use super::{
     tools::Purpose,
 };
 use crate::{
-    fault::{self, Deletion, key_of},
+    base::wait::Look,
     manifest::words,
-    steps::{
+    scenario::steps::{
         Failure, Step, World,
         stage::{live::pods_of, variants::edit::put},
     },
+    survival::{
+        fault,
+        fault::{Deletion, key_of},
+    },
     targets::{Kill, Target},
-    wait::Look,
 };
 use cucumber::when;
 use serde_json::{Map, Value, json};
@@ -84,7 +87,7 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
     for server in world.servers(&server).await? {
         let container = world.stage.server_container(&server).await?;
         world.a_fault_begins(&format!("{container} is restarted"));
-        crate::fault::terminate_container(world.stage.target().await?.as_ref(), &container, world.stage.grace()?).await?;
+        crate::survival::fault::terminate_container(world.stage.target().await?.as_ref(), &container, world.stage.grace()?).await?;
     }
     Ok(())
 }

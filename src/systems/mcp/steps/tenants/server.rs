@@ -6,12 +6,13 @@ use super::{
     tools::{Invocation, Purpose, Undiscovered, discover},
 };
 use crate::{
+    base::wait::{Look, Until},
     config::{
         FILE,
         mcp::{ServerConfig, ServerKind},
     },
     manifest::{ManifestSet, Object, ObjectKey, Place, Workload, json::holds},
-    steps::{
+    scenario::steps::{
         Failure, Step, World,
         stage::{
             Stage,
@@ -19,10 +20,9 @@ use crate::{
             services::services,
         },
     },
+    survival::traffic::{Listed, McpEndpoint, Tool},
     systems::mcp::workloads::{SERVERS, Server as Configured},
     targets::{Capability, ContainerRef},
-    traffic::{Listed, McpEndpoint, Tool},
-    wait::{Look, Until},
 };
 use serde_json::{Value, json};
 use std::{fmt, time::Duration};

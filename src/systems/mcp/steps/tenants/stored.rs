@@ -7,10 +7,10 @@ use super::{
     tools::Purpose,
 };
 use crate::{
-    steps::{Failure, Step, World},
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World},
+    survival::traffic::{Called, Load},
     systems::mcp::workloads::SERVERS,
-    traffic::{Called, Load},
-    wait::{Look, Until},
 };
 use cucumber::{given, then, when};
 use serde_json::Value;

@@ -6,7 +6,7 @@ use super::{
     probe::{Found, Rhythm},
     watching::{FIRST_REPORT, first_tick, given},
 };
-use crate::wait::pause;
+use crate::base::wait::pause;
 use serde_json::Value;
 use std::{sync::PoisonError, time::Duration};
 use tokio::time::Instant;

@@ -9,7 +9,7 @@ use super::{
     pod::Worker,
     probe::{self, Found, Rhythm, Row},
 };
-use crate::wait::pause;
+use crate::base::wait::pause;
 use serde_json::Value;
 use std::{future::pending, time::Duration};
 use tokio::time::Instant;

@@ -2,10 +2,10 @@
 
 use super::backend::port;
 use crate::{
+    base::redact::names::{Kind, usual_words},
     config::mcp::{ServerKind, ToolConfig},
     manifest::words,
-    redact::names::{Kind, usual_words},
-    traffic::Tool,
+    survival::traffic::Tool,
 };
 use serde_json::{Map, Value, json};
 

@@ -7,7 +7,7 @@ use super::super::{
     },
     pod::Worker,
 };
-use crate::wait::pause;
+use crate::base::wait::pause;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -15,7 +15,7 @@ use super::{
     start,
     status::{Container, Ended, State},
 };
-use crate::wait::pause;
+use crate::base::wait::pause;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};

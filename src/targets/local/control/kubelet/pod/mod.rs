@@ -17,9 +17,9 @@ use super::{
     volumes::{self, Volume},
 };
 use crate::{
+    base::wait::pause,
     manifest::ObjectKey,
     targets::{TargetError, Unsupported, image::Image},
-    wait::pause,
 };
 use futures::{
     FutureExt, StreamExt,

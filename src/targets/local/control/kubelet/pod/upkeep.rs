@@ -5,7 +5,7 @@ use super::{
     super::{security, volumes::Wanted},
     Level, Worker, list, text, volumes,
 };
-use crate::{manifest::Quantity, wait::pause};
+use crate::{base::wait::pause, manifest::Quantity};
 use std::{fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, time::Duration};
 use tokio::{sync::watch, time::Instant};
 

@@ -1,0 +1,111 @@
+//! Checks of the programs that read manifests: kustomize, Helm and git.
+
+use super::{Check, Failure, Host, Status};
+use crate::base::remedy;
+
+/// The first kustomize that names the file of each object.
+const OLDEST_KUSTOMIZE: Version = Version(4, 5);
+/// The first Helm with all the flags that charts are rendered with.
+const OLDEST_HELM: Version = Version(3, 13);
+const HELM_VERSION: [&str; 2] = ["version", "--short"];
+
+pub(crate) const KUSTOMIZE: Check =
+    Check { name: "kubectl", purpose: "renders kustomizations; kustomize 4.5 or later does that too", run: kustomize };
+
+pub(crate) const HELM: Check = Check { name: "helm", purpose: "renders Helm charts and releases", run: helm };
+
+pub(crate) const GIT: Check = Check {
+    name: "git",
+    purpose: "gate reads the base version with it",
+    run: |host| installed(host, "git", &["--version"], host.os().install_git()),
+};
+
+/// A major and a minor version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version(pub(crate) u32, pub(crate) u32);
+
+impl Version {
+    /// The first version in a program's output, and its full text.
+    pub(crate) fn find(output: &str) -> Option<(Self, &str)> {
+        output.split(|letter: char| !letter.is_ascii_digit() && letter != '.').find_map(|word| {
+            let mut numbers = word.split('.').map(str::parse);
+            Some((Self(numbers.next()?.ok()?, numbers.next()?.ok()?), word.trim_end_matches('.')))
+        })
+    }
+}
+
+impl std::fmt::Display for Version {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}.{}", self.0, self.1)
+    }
+}
+
+/// Whether a program is installed and prints its version. `install` is the command that installs it.
+pub(crate) fn installed(host: &dyn Host, program: &str, arguments: &[&str], install: &str) -> Status {
+    let remedy = format!("install it with {install}");
+    let Some(path) = host.find(program) else { return Status::fails(format!("{program} is not installed"), remedy) };
+    match host.run(program, arguments) {
+        Ok(output) => {
+            Status::Works(format!("{} at {}", Version::find(&output).map_or("unknown version", |(_, text)| text), path.display()))
+        }
+        Err(reason) => Status::fails(reason, remedy),
+    }
+}
+
+fn helm(host: &dyn Host) -> Status {
+    old_helm(host).map_or_else(|| installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM)), Status::Fails)
+}
+
+/// Says so if Helm is too old. Many charts still render with it, so a run asks only after Helm has failed.
+pub(crate) fn old_helm(host: &dyn Host) -> Option<Failure> {
+    let output = host.run("helm", &HELM_VERSION).ok()?;
+    let (_, version) = Version::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;
+    Some(Failure {
+        reason: format!("this is Helm {version}, and {OLDEST_HELM} or later is needed"),
+        remedy: format!("replace it with {}", host.os().install("helm", remedy::NEW_HELM)),
+    })
+}
+
+fn kustomize(host: &dyn Host) -> Status {
+    let mut reasons = Vec::new();
+    for (program, arguments, heading) in [("kubectl", &["version", "--client"][..], "Kustomize Version"), ("kustomize", &["version"], "")] {
+        let path = host.find(program).unwrap_or_else(|| program.into());
+        let (path, output) = (path.display(), host.run(program, arguments));
+        match output.as_deref().map(|output| Version::find(output.split_once(heading)?.1)) {
+            Ok(Some((version, text))) if version >= OLDEST_KUSTOMIZE => return Status::Works(format!("kustomize {text} in {path}")),
+            Ok(Some((_, text))) => reasons.push(format!("{path} has kustomize {text}, and {OLDEST_KUSTOMIZE} or later is needed")),
+            Ok(None) => reasons.push(format!("{path} names no kustomize version")),
+            Err(reason) => reasons.push(reason.clone()),
+        }
+    }
+    Status::fails(reasons.join("; "), format!("install it with {}", host.os().install("kubectl", remedy::KUBECTL)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::recorded::Recorded, *};
+    use rstest::rstest;
+
+    #[rstest]
+    #[case("k3d version v5.9.0\nk3s version v1.35.5-k3s1 (default)", Some("5.9.0"))]
+    #[case("Docker version 20.10.24+dfsg1, build 297e128", Some("20.10.24"))]
+    #[case("nftables v1.0.6 (Lester Gooch #5)", Some("1.0.6"))]
+    #[case("Client: v2.17.0+ga690bad", Some("2.17.0"))]
+    #[case("dev...", None)]
+    fn the_first_version_of_an_output_is_found(#[case] output: &str, #[case] expected: Option<&str>) {
+        assert_eq!(Version::find(output).map(|(_, text)| text), expected);
+    }
+
+    #[rstest]
+    #[case(&KUSTOMIZE, "kubectl version --client", "Client Version: v1.34.1\nKustomize Version: v5.7.1", true)]
+    #[case(&KUSTOMIZE, "kubectl version --client", "Client Version: version.Info{Major:\"1\", GitVersion:\"v1.20.5\"}", false)]
+    #[case(&KUSTOMIZE, "kustomize version", "{Version:kustomize/v4.4.1 GitCommit:x}", false)]
+    #[case(&KUSTOMIZE, "kustomize version", "v5.5.0", true)]
+    #[case(&HELM, "helm version --short", "v3.9.0+g7ceeda6", false)]
+    #[case(&HELM, "helm version --short", "v3.19.0+g3d8990f", true)]
+    #[case(&HELM, "helm version --short", "v4.2.0+g3e5ed4b", true)]
+    fn an_old_program_fails_its_check(#[case] check: &Check, #[case] command: &str, #[case] output: &str, #[case] works: bool) {
+        let status = (check.run)(&Recorded::load("debian-12").with_command(command, output));
+        assert_eq!(matches!(status, Status::Works(_)), works, "{status:?}");
+    }
+}

@@ -1,0 +1,80 @@
+//! Machines as the files of `fixtures/hosts/` describe them.
+
+use super::{Host, pods::Trial};
+use crate::base::remedy::Os;
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Recorded {
+    os: Os,
+    uid: u32,
+    user: String,
+    program: PathBuf,
+    files: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) variables: BTreeMap<String, String>,
+    /// The paths of the installed programs.
+    installed: Vec<PathBuf>,
+    /// What each command line prints. Any other fails.
+    commands: BTreeMap<String, String>,
+    trial: Option<Trial>,
+}
+
+impl Recorded {
+    pub(crate) fn load(name: &str) -> Self {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.json"));
+        serde_json::from_str(&fs::read_to_string(path).expect("a recorded host")).expect("the fields of a host")
+    }
+
+    pub(super) fn with_file(mut self, path: &str, text: &str) -> Self {
+        self.files.insert(path.into(), text.into());
+        self
+    }
+
+    /// Also installs the command's program.
+    pub(crate) fn with_command(mut self, command: &str, output: &str) -> Self {
+        self.installed.extend(command.split(' ').next().map(|program| Path::new("/usr/bin").join(program)));
+        self.commands.insert(command.into(), output.into());
+        self
+    }
+}
+
+impl Host for Recorded {
+    fn os(&self) -> Os {
+        self.os
+    }
+
+    fn user(&self) -> (u32, String) {
+        (self.uid, self.user.clone())
+    }
+
+    fn program(&self) -> PathBuf {
+        self.program.clone()
+    }
+
+    fn read(&self, path: &str) -> Option<String> {
+        self.files.get(path).cloned()
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).cloned()
+    }
+
+    fn find(&self, program: &str) -> Option<PathBuf> {
+        self.installed.iter().find(|path| path.ends_with(program)).cloned()
+    }
+
+    fn run(&self, program: &str, arguments: &[&str]) -> Result<String, String> {
+        let path = self.find(program).ok_or_else(|| format!("{program} is not installed"))?;
+        self.commands.get(&format!("{program} {}", arguments.join(" "))).cloned().ok_or_else(|| format!("{} fails", path.display()))
+    }
+
+    fn trial(&self) -> Option<&Trial> {
+        self.trial.as_ref()
+    }
+}

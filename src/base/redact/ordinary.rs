@@ -1,0 +1,178 @@
+//! Secrets that are ordinary words, such as `redis` or `6379`: where they are passwords, and where they are words.
+//!
+//! A report without the word `redis` is of no use, and nobody learns a password from reading that word somewhere. So an ordinary word is taken
+//! out only where something before it says what it is: the key under which a Secret holds it, another key for passwords, or an option that
+//! takes a password. Every other secret is taken out wherever it stands.
+
+use super::{
+    names::{CREDENTIALS, is_listed, usual_words},
+    syntax::{ASSIGNS, XML_VALUE, is_misspelt},
+    value::is_mixed,
+};
+use serde_json::Value;
+use std::collections::{BTreeSet, HashSet};
+
+/// What people write where a password is asked for, and what reports and manifests say anyway.
+const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim client cluster config container data \
+    database default deleted demo dev development disabled docker enabled error event example failed failover false file guest holds kept key \
+    killed kubernetes local localhost lost master memory minio mymaster mysql node none null pass passed password persistence ping pod port \
+    postgres primary prod production queue ready redis replica restart root running save secret sentinel server service slave staging storage \
+    test token true user username valkey volume write writes yes";
+
+/// The first folders of usual paths.
+const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run secret secrets srv tls tmp usr var vault";
+
+/// Words that are more than a secret.
+#[derive(Debug, Default)]
+pub(super) struct Ordinary {
+    /// Keys and names of the manifests.
+    used: HashSet<String>,
+    /// The images of the manifests. A hole in one of them would show the secret that is a part of it.
+    images: BTreeSet<String>,
+    /// The keys of Secrets, and other names that hold a password.
+    keys: BTreeSet<String>,
+}
+
+impl Ordinary {
+    /// Learns the words that an object uses as keys and names.
+    pub(super) fn learn(&mut self, object: &Value) {
+        let mut words = Vec::new();
+        collect(object, &mut words, &mut self.images);
+        words.retain(|word| !self.used.contains(*word));
+        self.used.extend(words.iter().map(|word| (*word).to_owned()));
+        if object["kind"] == "Secret" {
+            let fields = ["data", "stringData"].into_iter().filter_map(|field| object[field].as_object());
+            self.keys.extend(fields.flat_map(|field| field.keys().cloned()));
+        }
+    }
+
+    /// Learns a name that holds a password.
+    pub(super) fn learn_key(&mut self, name: String) {
+        self.keys.extend(Some(name).filter(|name| !name.is_empty()));
+    }
+
+    /// Learns which of these secrets are ordinary words for `other`.
+    pub(super) fn learn_from<'s>(&mut self, other: &Self, secrets: impl Iterator<Item = &'s Vec<u8>>) {
+        self.used.extend(secrets.filter(|secret| other.has(secret)).map(|word| String::from_utf8_lossy(word).into_owned()));
+    }
+
+    /// Whether a secret is an ordinary word, a usual path, a small number or too short to be one.
+    pub(super) fn has(&self, secret: &[u8]) -> bool {
+        let Ok(word) = std::str::from_utf8(secret) else { return false };
+        word.len() < 3
+            || (word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
+            || is_listed(COMMON, &word.to_ascii_lowercase())
+            || word.strip_prefix('/').and_then(|path| path.split('/').next()).is_some_and(|root| is_listed(ROOTS, root) && !is_mixed(word))
+            || self.used.contains(word)
+            || self.images.iter().any(|image| image.contains(word))
+    }
+
+    /// A pattern for the words, given as alternatives, where they are passwords; each group is one.
+    pub(super) fn as_passwords(&self, words: &str) -> String {
+        let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
+        let name = format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
+        let key = format!(
+            r#"{name}(?:[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|(?:{ASSIGNS}|\(|["'] value=)["'`]|{XML_VALUE})(?:<!\[CDATA\[)?|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
+        );
+        // Arguments may stand in a list, each in quotes or on a line of its own.
+        let between = r#"[\\"',=\s-]+"#;
+        let misspelt: String = self.keys.iter().filter(|key| is_misspelt(key)).flat_map(|key| [regex::escape(key), "|".into()]).collect();
+        let option = format!(
+            r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
+        );
+        format!(r"(?i)(?:{key}|{option})({words})\b{{end-half}}|(?::|://)({words})@")
+    }
+}
+
+fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet<String>) {
+    match value {
+        Value::Array(items) => items.iter().for_each(|item| collect(item, words, images)),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                words.push(key);
+                words.extend(value.as_str().filter(|_| {
+                    key.as_bytes().last_chunk::<4>().is_some_and(|end| end.eq_ignore_ascii_case(b"name")) || key == "namespace"
+                }));
+                images.extend(value.as_str().filter(|_| key == "image").map(str::to_owned));
+                collect(value, words, images);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::base::redact::{REDACTED, Redactor};
+    use rstest::rstest;
+    use serde_json::json;
+
+    fn redactor() -> Redactor {
+        let redactor = Redactor::default();
+        redactor.object(&json!({"kind": "Deployment", "metadata": {"name": "shop-queue"}}));
+        let values = json!({"password": "redis", "REDIS_PORT": "6379", "tls": "true", "pin": "shop-queue"});
+        redactor.object(&json!({"kind": "Secret", "metadata": {"name": "x"}, "stringData": values}));
+        redactor
+    }
+
+    #[rstest]
+    #[case("requirepass redis")]
+    #[case("redis-server --requirepass redis")]
+    #[case("redis-cli -a redis ping")]
+    #[case("AUTH default redis")]
+    #[case("sentinel auth-pass mymaster redis")]
+    #[case("user default on >redis ~* +@all")]
+    #[case("QUEUE_PASSWORD=redis")]
+    #[case("{\"password\":\"redis\"}")]
+    #[case("{\\\"password\\\":\\\"redis\\\"}")]
+    #[case("password: redis")]
+    #[case("- --requirepass\n- redis")]
+    #[case("[\"--requirepass\", \"redis\"]")]
+    #[case("REDIS_PORT=6379")]
+    #[case("tls: \"true\"")]
+    #[case("pin: shop-queue")]
+    #[case("data: cmVkaXM=")]
+    fn an_ordinary_word_is_taken_out_where_it_is_a_password(#[case] text: &str) {
+        let clean = redactor().text(text);
+        assert_eq!(clean.matches(REDACTED).count(), 1, "{clean}");
+        let gone = ["redis", "6379", "true", "shop-queue"].map(|word| clean.matches(word).count()).iter().sum::<usize>();
+        let before = ["redis", "6379", "true", "shop-queue"].map(|word| text.matches(word).count()).iter().sum::<usize>();
+        assert!(gone + 1 == before || text.contains("cmVkaXM"), "{clean}");
+    }
+
+    #[rstest]
+    #[case("redis.yaml:4: redis does not start: redis:7-alpine listens on port 6379")]
+    #[case("name: redis\nimage: redis:7\nports: [{containerPort: 6379}]\nreadOnly: true")]
+    #[case("Deployment shop/shop-queue, container redis: \"redis\" is ready")]
+    #[case("secretName: redis")]
+    fn an_ordinary_word_stays_where_it_is_a_word(#[case] text: &str) {
+        assert_eq!(redactor().text(text), text);
+    }
+
+    #[test]
+    fn in_json_the_key_or_the_argument_before_says_what_a_word_is() {
+        let object = json!({
+            "name": "redis", "args": ["--requirepass", "redis", "--dir", "redis"],
+            "env": [{"name": "REDIS_PASSWORD", "value": "redis"}, {"name": "HOST", "value": "redis"}],
+        });
+        let clean = json!({
+            "name": "redis", "args": ["--requirepass", REDACTED, "--dir", "redis"],
+            "env": [{"name": "REDIS_PASSWORD", "value": REDACTED}, {"name": "HOST", "value": "redis"}],
+        });
+        assert_eq!(redactor().json(object), clean);
+    }
+
+    #[test]
+    fn a_password_that_is_part_of_an_image_leaves_no_hole_in_it() {
+        let redactor = Redactor::default();
+        redactor.object(&json!({"image": "ghcr.io/getorchard/web:1", "DB_PASSWORD": "orchard"}));
+        assert_eq!(redactor.text("ghcr.io/getorchard/web:1 DB_PASSWORD=orchard"), "ghcr.io/getorchard/web:1 DB_PASSWORD=[redacted]");
+    }
+
+    #[test]
+    fn a_secret_that_begins_with_an_ordinary_word_leaves_nothing_behind() {
+        let redactor = redactor();
+        redactor.secret(b"redis-hunter22");
+        assert_eq!(redactor.text("password: redis-hunter22"), "password: [redacted]");
+    }
+}

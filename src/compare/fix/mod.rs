@@ -1,0 +1,78 @@
+//! Tries the change of each rule on a copy, and keeps it if the finding is gone and nothing got worse.
+
+mod request;
+mod search;
+mod tree;
+mod trial;
+
+use crate::{
+    config,
+    manifest::{
+        inventory::{Candidate, Deployment, Inventory},
+        relative,
+    },
+    report::Fixed,
+    scenario::{
+        problem::Problem,
+        selection::{Selection, problem_of},
+    },
+    targets::local::node::Scratch,
+    verdict::Exit,
+};
+use anyhow::Context as _;
+pub(crate) use request::Request;
+use search::{Search, Target};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
+use tokio_util::sync::CancellationToken;
+use tree::Tree;
+
+/// Searches for fixes, and writes them if that was asked for.
+pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Result<Fixed, Problem> {
+    let here = env::current_dir().context("the current folder cannot be read")?;
+    request.what.names(&request.config)?;
+    let what =
+        request.what.with_paths(|path| if path.is_absolute() { Path::new(".").join(relative(&here, path)) } else { path.to_owned() });
+    what.apply_values(&request.config);
+    let interrupted = || Problem { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted; no file was changed") };
+    let deployments = cancel.run_until_cancelled(deployments(&what)).await.ok_or_else(interrupted)??;
+    let beside = if what.manifests_given().is_some() { what.reads() } else { what.shared_files().cloned().collect() };
+    let original = Tree::read(&here, deployments.iter().flat_map(Deployment::sources).chain(beside))?;
+    let scratch = Scratch::create().context("there is no temporary folder")?;
+    let file = request.config_file.or(Some(Path::new(config::FILE)).filter(|file| file.exists())).map(|file| here.join(file));
+    let evidence = ["--evidence".to_owned(), here.join(&what.evidence).display().to_string()];
+    let options = |what: &Selection| [what.options(file.as_deref()), evidence.to_vec()].concat();
+    let search = Search {
+        request,
+        options: options(&what.of_a_path()),
+        system: what.manifests_given().map(|_| [what.names_given().to_vec(), options(&what)].concat()),
+        scratch: scratch.path().canonicalize().context("the temporary folder cannot be read")?,
+        here: here.clone(),
+    };
+    let targets = deployments.iter().map(|deployment| Target::of(deployment, request)).collect();
+    let found = Box::pin(search.run(&original, targets, cancel)).await;
+    env::set_current_dir(&here).context("the current folder cannot be entered again")?;
+    let (tree, mut fixed) = found?;
+    if request.write && !cancel.is_cancelled() {
+        fixed.written = original.write(&tree)?.iter().map(|path| relative(&here, path)).collect();
+    }
+    Ok(fixed)
+}
+
+async fn deployments(what: &Selection) -> Result<Vec<Deployment>, Problem> {
+    let named = || what.names_given().iter().map(PathBuf::from).collect();
+    let paths: Vec<PathBuf> = what.manifests_given().map_or_else(named, |manifests| vec![manifests.to_owned()]);
+    if !paths.iter().all(|path| path.exists()) || what.reads_standard_input() {
+        return Err(Problem::usage("fix edits your files: name one file or folder, or a system with --manifests DIR"));
+    }
+    if let Some(manifests) = what.manifests_given() {
+        return Ok(vec![Candidate::named(manifests).load().await]);
+    }
+    let inventory = Inventory::of(&paths).await.map_err(problem_of)?;
+    if inventory.deployments.is_empty() {
+        return Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(inventory.without_redis.join("; ")) });
+    }
+    Ok(inventory.deployments)
+}

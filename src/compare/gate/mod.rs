@@ -1,0 +1,151 @@
+//! Runs the manifests as they were before a change and as they are after it, and reports what got worse.
+
+mod applications;
+mod charts;
+mod diff;
+mod gaps;
+mod judge;
+mod limits;
+mod moved;
+mod past;
+mod pruned;
+mod releases;
+mod request;
+mod set;
+mod sets;
+mod side;
+mod state;
+mod summary;
+mod tried;
+mod unread;
+mod untrusted;
+mod uses;
+mod version;
+
+use crate::{
+    compare::versions::Repository, manifest::normal, report::Compared, scenario::problem::Problem, targets::local::node::Scratch,
+    verdict::change::Changes,
+};
+use anyhow::Context as _;
+pub(crate) use request::Request;
+use set::Set;
+use std::{
+    path::{Path, PathBuf},
+    thread,
+};
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+use version::Version;
+
+/// What is compared, by the commits' names.
+struct Ends {
+    base: String,
+    head: String,
+}
+
+/// Fills in what the change does. It leaves the current folder in a copy that is gone.
+pub(crate) fn compare(
+    mut asked: Request<'_>,
+    runtime: &Runtime,
+    cancel: &CancellationToken,
+    compared: &mut Compared,
+) -> Result<(), Problem> {
+    if asked.what.reads_standard_input() {
+        return Err(Problem::usage("gate takes both versions of the manifests from git; name their path instead of `-`"));
+    }
+    let here = asked.here;
+    let repository = Repository::of(here).map_err(anyhow::Error::from)?;
+    let ends = ends(&asked, &repository, compared)?;
+    let changed = repository.changed(&ends.base, &ends.head).map_err(anyhow::Error::from)?;
+    // Without a name the whole repository is meant, wherever the user stands.
+    if !asked.what.names_given().is_empty() || asked.config.is_some() {
+        compared.folder.clone_from(&repository.below);
+    }
+    // Each version has its own copy of every file of the repository, however the user names it.
+    let in_version = |path: &Path| {
+        let whole = normal(&here.join(path));
+        let is_meant_from_here = path.is_relative() && (compared.folder == repository.below || !whole.exists());
+        match whole.strip_prefix(&repository.top) {
+            Ok(below) if !is_meant_from_here => {
+                compared.folder.iter().map(|_| Path::new("..")).chain([below, ".".as_ref()]).collect::<PathBuf>().components().collect()
+            }
+            Err(_) if whole.exists() => whole,
+            _ => path.to_owned(),
+        }
+    };
+    (asked.what, asked.config) = (asked.what.with_paths(in_version), asked.config.as_deref().map(in_version));
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let scratch = Scratch::create().context("there is no temporary folder")?;
+    let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+    let version = |side, id| Version::write(&repository, id, side, &folder, &compared.folder).map_err(anyhow::Error::from);
+    let (before, after) = thread::scope(|scope| {
+        let (base, head) = (scope.spawn(|| version(0, &ends.base)), version(1, &ends.head));
+        (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)
+    });
+    let versions = [before?, after?];
+    applications::choose(&mut asked, &versions, &mut compared.changes)?;
+    test(&asked, runtime, cancel, versions, &changed, &mut compared.changes)
+}
+
+/// The commits, and in the report their names as a reader knows them.
+fn ends(asked: &Request<'_>, repository: &Repository, compared: &mut Compared) -> Result<Ends, Problem> {
+    if asked.staged && asked.base == "HEAD" && repository.is_new() {
+        compared.base = "nothing: this is the first commit".into();
+        compared.head = "what is staged".into();
+        let [base, head] = [repository.nothing(), repository.staged()].map(|id| id.map_err(anyhow::Error::from));
+        return Ok(Ends { base: base?, head: head? });
+    }
+    let named = repository.commit(asked.base).map_err(anyhow::Error::from)?;
+    let commit = repository.commit("HEAD").map_err(anyhow::Error::from)?;
+    let short = |id: &str| id.chars().take(9).collect::<String>();
+    // What others have done to the base since is no part of this change.
+    let fork = repository.fork(&named, &commit);
+    if fork.is_none() {
+        let remedy = "get the whole history: `git fetch --unshallow`, or `fetch-depth: 0` in GitHub Actions";
+        compared.changes.undecided.push(format!("this clone does not show where the change left {}; {remedy}", asked.base));
+    }
+    let base = fork.unwrap_or(named);
+    compared.base = format!("{} ({})", asked.base, short(&base));
+    if asked.staged {
+        compared.head = "what is staged".into();
+        return Ok(Ends { base, head: repository.staged().map_err(anyhow::Error::from)? });
+    }
+    let uncommitted = repository.uncommitted().map_err(anyhow::Error::from)?;
+    if uncommitted > 0 {
+        let files = if uncommitted == 1 { "1 file has".to_owned() } else { format!("{uncommitted} files have") };
+        compared.changes.remarks.push(format!("{files} changes that are not committed and were not tested"));
+    }
+    compared.head = format!("HEAD ({})", short(&commit));
+    Ok(Ends { base, head: commit })
+}
+
+fn test(
+    asked: &Request<'_>,
+    runtime: &Runtime,
+    cancel: &CancellationToken,
+    mut versions: [Version; 2],
+    changed: &[PathBuf],
+    changes: &mut Changes,
+) -> Result<(), Problem> {
+    let configs = versions.each_ref().map(|version| version.enter().and_then(|()| asked.config()));
+    let [old, new] = configs;
+    let (old, new) = (old?, new?);
+    if !asked.trust_change {
+        untrusted::confine(&mut versions, asked, &old, asked.variables, changes)?;
+    }
+    let rendering = Box::pin(sets::sets(asked, &mut versions, changed, changes));
+    let sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
+    untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
+    let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
+    let (names, configs) = (sets.iter().map(|set| set.name.as_str()).collect::<Vec<_>>(), [old, new]);
+    if !names.is_empty() {
+        (asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
+    }
+    let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));
+    runtime.block_on(cancel.run_until_cancelled(judging)).ok_or_else(Problem::interrupted)??;
+    changes.remarks.sort();
+    changes.remarks.dedup();
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! Renders both versions with the releases that the change can touch. A release whose declaration and files are equal is not pulled.
+
+use super::{
+    diff::{Diff, differing},
+    moved::first_overlays,
+    side::Side,
+};
+use crate::{
+    manifest::{Listed, Object, POLICIES, Roles, has_redis_below, is_built_in, mentions_redis},
+    scenario::problem::Problem,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+type Names = BTreeSet<String>;
+
+pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<(), Problem> {
+    let mut candidates = &sides[0].touched(&sides[1], diff) | &sides[1].touched(&sides[0], diff);
+    candidates.extend(first_overlays(sides).into_iter().map(|(_, base)| base));
+    // No release has the empty name, and no name at all would select every release.
+    let mut selected = &touched(sides, diff)? | &Names::from([String::new()]);
+    loop {
+        render_both(sides, &candidates, &selected).await?;
+        // Rendering shows patched and generated declarations.
+        let wanted = touched(sides, diff)?;
+        if unrendered(sides, &selected).is_disjoint(&wanted) {
+            break;
+        }
+        selected.extend(wanted);
+    }
+    let neighbours = neighbours(sides, diff, &selected)?;
+    if !unrendered(sides, &selected).is_disjoint(&neighbours) {
+        render_both(sides, &candidates, &(&selected | &neighbours)).await?;
+        // They are for different clusters.
+        if sides.iter().flat_map(Side::releases).any(|(_, releases)| releases.has_clash()) {
+            render_both(sides, &candidates, &selected).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn render_both([before, after]: &mut [Side<'_>; 2], candidates: &Names, releases: &Names) -> Result<(), Problem> {
+    before.render(candidates, releases).await?;
+    after.trust_as(before);
+    after.render(candidates, releases).await
+}
+
+fn unrendered(sides: &[Side<'_>; 2], selected: &Names) -> Names {
+    let declared = sides.iter().flat_map(Side::releases).flat_map(|(_, releases)| &releases.declared);
+    declared.map(|release| &release.name).filter(|name| !selected.contains(*name)).cloned().collect()
+}
+
+/// The releases of each rendered deployment. Those that are only written so far have none; they save a round of rendering for each level.
+fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
+    let rendered = side.releases().flat_map(|(name, releases)| releases.declared.iter().map(|one| (Some(name.clone()), one.clone())));
+    rendered.chain(side.graph.releases.iter().map(|one| (None, one.clone()))).collect()
+}
+
+/// The releases whose declarations or files differ.
+fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<Names, Problem> {
+    let all = sides.each_ref().map(listed);
+    let mut names: Names = all[0].symmetric_difference(&all[1]).map(|(_, release)| release.name.clone()).collect();
+    for (side, releases) in sides.iter_mut().zip(all) {
+        side.version.enter()?;
+        for (_, release) in releases {
+            let inputs = side.inputs_of(&release);
+            names.extend((inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file))).then_some(release.name));
+        }
+    }
+    Ok(names)
+}
+
+/// The unchanged releases that show what the changed objects do: the clients of a changed Redis, or the Redis of a changed client, claim or policy.
+fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Result<Names, Problem> {
+    let mut names = Names::new();
+    if unrendered(sides, selected).is_empty() {
+        return Ok(names);
+    }
+    let changed = changed_objects(sides, diff);
+    for side in sides.iter_mut().filter(|_| !changed.is_empty()) {
+        side.version.enter()?;
+        for (_, release) in listed(side) {
+            let inputs = side.graph.of_release(&release);
+            let texts: BTreeMap<_, _> = inputs.texts_with_redis().collect();
+            let has_redis = release.suggests_redis || texts.keys().any(|file| has_redis_below(file));
+            let names_it = |object: &Object| texts.values().chain([&release.written]).any(|text| text.contains(object.name()));
+            // A kustomization that names no Redis may set its namespace.
+            let may_be_in = |object: &Object| {
+                object.kind() == "Namespace"
+                    && inputs.files.iter().any(|file| std::fs::read_to_string(file).is_ok_and(|text| text.contains(object.name())))
+            };
+            let is_neighbour = |Changed { object, text, is_beside_redis }: &Changed| match (is_beside_redis, has_redis) {
+                (true, false) => !texts.is_empty() || mentions_redis(&release.written),
+                (false, true) => {
+                    let is_client = (mentions_redis(text) || text.contains("6379")) && (release.is_folder || text.contains(&release.name));
+                    is_client || POLICIES.contains(&object.kind()) || names_it(object) || may_be_in(object)
+                }
+                _ => false,
+            };
+            names.extend(changed.iter().any(is_neighbour).then(|| release.name.clone()));
+        }
+    }
+    Ok(names)
+}
+
+struct Changed {
+    object: Object,
+    text: String,
+    /// A Redis that is rendered already needs it.
+    is_beside_redis: bool,
+}
+
+/// Those of the deployments with releases. A folder that names no Redis is not rendered until a Redis needs it, so its files count too.
+fn changed_objects([before, after]: &[Side<'_>; 2], diff: &Diff) -> Vec<Changed> {
+    let mut all = Vec::new();
+    for (name, _) in after.releases().filter(|(_, releases)| !releases.declared.is_empty()) {
+        let [Some(Ok(old)), Some(Ok(new))] = [before, after].map(|side| side.rendered.get(name)) else { continue };
+        let mut needed = BTreeSet::new();
+        for set in [&old.set, &new.set] {
+            let roles = Some(Roles::of(set)).filter(|roles| !roles.redis.is_empty());
+            needed.extend(roles.iter().flat_map(|roles| set.relevant(roles).set.objects).map(|object| object.key()));
+        }
+        let rendered: BTreeSet<_> = old.set.objects.iter().chain(&new.set.objects).map(|object| &object.place.file).collect();
+        let is_skipped = |object: &&Object| {
+            !rendered.contains(&object.place.file)
+                && [before, after].iter().any(|side| side.inputs[name].files.contains(&*object.place.file))
+        };
+        let written = diff.objects.iter().filter(is_skipped).filter(|_| needed.is_empty());
+        let objects = differing(&old.set.objects, &new.set.objects).chain(written).filter(|object| is_built_in(object.api_version()));
+        all.extend(objects.map(|object| Changed {
+            object: object.clone(),
+            text: object.json.to_string(),
+            is_beside_redis: needed.contains(&object.key()),
+        }));
+    }
+    all
+}

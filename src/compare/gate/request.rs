@@ -1,0 +1,37 @@
+//! What the user asked of `gate`.
+
+use crate::{
+    config::Config,
+    scenario::{
+        problem::Problem,
+        selection::{Choice, Selection},
+    },
+    verdict::Exit,
+};
+use std::path::{Path, PathBuf};
+
+pub(crate) struct Request<'a> {
+    pub(crate) what: Selection,
+    pub(crate) config: Option<PathBuf>,
+    pub(crate) events: &'a [Choice],
+    /// The user's current folder.
+    pub(crate) here: &'a Path,
+    pub(crate) base: &'a str,
+    pub(crate) staged: bool,
+    pub(crate) trust_change: bool,
+    pub(crate) variables: &'a [String],
+    /// Shows progress.
+    pub(crate) progress: fn(&str),
+}
+
+impl Request<'_> {
+    /// Whether the command line has the name of this set.
+    pub(super) fn names(&self, set: &str) -> bool {
+        self.what.names_given().iter().any(|name| name.trim_start_matches("./") == set)
+    }
+
+    /// The config file of the version in the current folder.
+    pub(super) fn config(&self) -> Result<Config, Problem> {
+        Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })
+    }
+}

@@ -1,0 +1,172 @@
+//! From two versions to the deployments whose rendered objects differ.
+
+use super::{
+    charts,
+    diff::Diff,
+    gaps::{self, Gap},
+    moved::{pair_overlays, paired},
+    pruned, releases,
+    request::Request,
+    set::Set,
+    side::Side,
+    state::State,
+    summary, unread,
+    version::Version,
+};
+use crate::{
+    manifest::{
+        SECOND_DOCUMENT, compose,
+        inventory::{Candidate, Kind, is_example},
+        normal,
+    },
+    scenario::problem::Problem,
+    verdict::change::Changes,
+};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+/// The sets with a Redis that the change may touch. What it alters and no run can show goes into `changes`.
+///
+/// # Errors
+/// The change made manifests unreadable.
+pub(super) async fn sets(
+    asked: &Request<'_>,
+    versions: &mut [Version; 2],
+    changed: &[PathBuf],
+    changes: &mut Changes,
+) -> Result<Vec<Set>, Problem> {
+    let diff = Diff::of(changed, versions)?;
+    let left_out = versions.iter().flat_map(|version| &version.left_out).filter(|left_out| diff.changes(&left_out.path));
+    changes.undecided.extend(left_out.map(ToString::to_string));
+    let [before, after] = versions;
+    let mut sides = [Side::of(before, asked)?, Side::of(after, asked)?];
+    let is_of_base = |name: &String| sides[0].version.folder.join(name).exists() || sides[0].config.systems.contains_key(name);
+    for name in asked.what.names_given().iter().filter(|name| !is_of_base(name)) {
+        // Neither a path nor a system: the error is that of `verify`.
+        sides[1].version.what(asked).only(name).names(&sides[1].config)?;
+    }
+    releases::render(&mut sides, &diff).await?;
+    let mut sets = Vec::new();
+    for name in sides.iter().flat_map(|side| side.rendered.keys().cloned()).collect::<BTreeSet<_>>() {
+        sets.push(set(&mut sides, &name).await?);
+    }
+    let mut read = unread::read_files(&mut sides, &sets)?;
+    charts::add_variants(&mut sides, &diff, &mut sets, &mut read).await?;
+    let declares = sides[1].releases().any(|(_, releases)| !releases.declared.is_empty());
+    let empty = sets.iter().filter(|set| asked.names(&set.name) && !set.exists(0) && !set.exists(1) && !declares);
+    changes.undecided.extend(empty.map(|set| format!("{} has no Redis that could be tested", set.name)));
+    let mut sets = paired(sets, &sides[0].version.folder, &mut changes.undecided);
+    pair_overlays(&mut sets, &sides);
+    // Files that are only grouped in another way, or that another deployment has taken over or left behind.
+    sets.retain(|set| set.exists(0) == set.exists(1) || !set.is_unpaired || set.sources.iter().any(|file| diff.changes(file)));
+    for set in &mut sets {
+        set.pruned = pruned::of(set, &sides[1], &diff);
+    }
+    for set in &sets {
+        gaps::compare(&set.name, &set.gaps, &sides, changes);
+        changes.undecided.extend(unseen(set, &sets, &sides, &diff));
+    }
+    unread::report(&sides, &diff, &read, changes);
+    // These say what a run would leave out or read differently, so they also count if nothing runs.
+    for rendered in sides[1].rendered.values().flatten() {
+        let of_values = rendered.set.remarks.iter().filter(|(_, words)| words == SECOND_DOCUMENT);
+        changes.remarks.extend(of_values.map(|(place, words)| format!("{place}: {words}")).chain(rendered.subject.remarks()));
+    }
+    changes.undecided.sort();
+    changes.undecided.dedup();
+    let sets = without_copies(sets);
+    changes.remarks.extend(summary::of(&mut sides, &sets).await?);
+    Ok(sets)
+}
+
+/// What both versions have under a name.
+async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
+    let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
+    for (index, side) in sides.iter_mut().enumerate() {
+        set.sources.extend(side.inputs.get(name).into_iter().flat_map(|inputs| &inputs.files).cloned());
+        let Some(Ok(rendered)) = side.rendered.get(name) else { continue };
+        let rendered = rendered.clone();
+        set.put(index, side.within(async |side| State::of(side, &rendered, side.survey.candidates.get(name)).await).await?);
+        set.gaps[index] = Gap::all_of(side, &rendered);
+        side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
+        set.applies_others |= side.survey.candidates.get(name).is_some_and(|candidate| candidate.kind == Kind::Kustomization)
+            || rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
+    }
+    set.is_unpaired =
+        sides.iter().any(|side| !side.rendered.contains_key(name)) && sides.iter().all(|side| !side.config.systems.contains_key(name));
+    let has_redis = set.states.iter().any(Option::is_some);
+    for (index, side) in sides.iter_mut().enumerate() {
+        side.version.enter()?;
+        if has_redis && is_out_of_sight(side, name) {
+            let loaded = side.within(async |side| side.load(&side.version.what(side.asked), name, None).await).await?;
+            side.rendered.extend(loaded.err().map(|problem| (name.to_owned(), Err(problem))));
+        }
+        let Some(Err(problem)) = side.rendered.get(name) else { continue };
+        if set.states[0].is_some() {
+            return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(side.version.describe(problem)) });
+        }
+        let candidate = side.survey.candidates.get(name);
+        let shows_redis = has_redis || side.asked.names(&set.name) || candidate.is_none_or(Candidate::may_have_redis);
+        if shows_redis || set.exists(0) || candidate.is_some_and(Candidate::has_remote_part) {
+            set.gaps[index].push(Gap::of_unreadable(side, name, problem, shows_redis));
+        }
+    }
+    pruned::ignore_skipped_namespaces(&mut set, &sides[1], name);
+    Ok(set)
+}
+
+/// Whether the path is there and the inventory makes nothing of it. Its files may be too broken to show a Redis.
+fn is_out_of_sight(side: &Side<'_>, name: &str) -> bool {
+    let own = normal(Path::new(name));
+    let overlaps = |other: &Candidate| {
+        let found = normal(other.path());
+        found.starts_with(&own) || own.starts_with(&found) && other.kind == Kind::Manifests
+    };
+    Path::new(name).exists() && !side.rendered.contains_key(name) && !side.survey.candidates.values().any(overlaps)
+}
+
+/// An overlay that adds nothing for Redis is tested as the kustomization below it.
+fn without_copies(mut sets: Vec<Set>) -> Vec<Set> {
+    sets.retain(|set| set.states.iter().any(Option::is_some));
+    let is_copy_of = |set: &Set, other: &Set| {
+        (1..set.sources.len()).contains(&other.sources.len()) && other.contents() == set.contents() && other.sources.is_subset(&set.sources)
+    };
+    let is_copy = |set: &Set| set.differs() && set.pruned.is_empty() && sets.iter().any(|other| is_copy_of(set, other));
+    let mut copies = sets.iter().map(is_copy).collect::<Vec<_>>().into_iter();
+    sets.retain(|_| copies.next() == Some(false));
+    sets
+}
+
+/// What the change alters for its Redis and a run of the set does not use.
+fn unseen(set: &Set, sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff) -> Vec<String> {
+    let mut all = Vec::new();
+    for (side, state) in sides.iter().zip(&set.states).filter_map(|(side, state)| Some((side, state.as_ref()?))) {
+        for object in &diff.objects {
+            let (key, file) = (object.key(), &*object.place.file);
+            let has_own_redis = || sets.iter().any(|other| other.sources.contains(file) && other.states.iter().any(Option::is_some));
+            if state.missing.contains(&key) && !has_own_redis() && !is_example(Path::new(""), file) {
+                all.push(format!("{} uses {key}, which is in {}: name a folder that has both", set.name, file.display()));
+            }
+            let twice = format!("{key} is defined again at ");
+            let replaced = state.needed.remarks.iter().filter(|(place, words)| {
+                words.starts_with(&twice)
+                    && side.version.in_repository(&place.file).as_ref() == Some(file)
+                    && state.needed.get(&key).is_some()
+            });
+            all.extend(replaced.map(|(place, words)| format!("{place}: {words}; name the folder of each, and both are tested")));
+        }
+    }
+    let builds = set.states.each_ref().map(|state| {
+        let objects = state.iter().flat_map(|state| &state.needed.objects);
+        objects.filter_map(|object| object.json["metadata"]["annotations"][compose::BUILD].as_str()).collect::<BTreeSet<_>>()
+    });
+    if set.states.iter().all(Option::is_some) && builds[0] != builds[1] {
+        all.push(format!(
+            "the Dockerfile of a Redis in {} changed, and no image is built here; test both images with `verify --from`",
+            set.name
+        ));
+    }
+    all
+}

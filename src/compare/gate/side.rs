@@ -1,0 +1,223 @@
+//! The deployments of one version: which there are, what each is made from, and what it renders.
+
+use super::{diff::Diff, request::Request, version::Version};
+use crate::{
+    base::{trust, trust::Confinement},
+    config::Config,
+    manifest::{
+        Listed, ManifestError, ManifestSet, Object, Releases,
+        inputs::{InputGraph, Inputs},
+        inventory::{Candidate, Kind, Survey},
+        mentions_redis, neighbourhood, normal,
+    },
+    plan::{built_in, spec::System},
+    scenario::{case::Subject, problem::Problem, runbook::Document, selection::Selection},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+pub(super) struct Side<'a> {
+    pub(super) version: &'a mut Version,
+    pub(super) asked: &'a Request<'a>,
+    pub(super) config: Config,
+    pub(super) survey: Survey,
+    pub(super) graph: InputGraph,
+    /// The systems, and the user's paths and charts in which the inventory finds nothing.
+    named: Vec<String>,
+    /// Of each candidate and name, from the top of the repository.
+    pub(super) inputs: BTreeMap<String, Inputs>,
+    pub(super) rendered: BTreeMap<String, Result<Rendered, Problem>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Rendered {
+    pub(super) subject: Arc<Subject>,
+    pub(super) set: Arc<ManifestSet>,
+}
+
+impl<'a> Side<'a> {
+    /// Takes the inventory of what the user named, or else of the repository.
+    pub(super) fn of(version: &'a mut Version, asked: &'a Request<'a>) -> Result<Self, Problem> {
+        version.enter()?;
+        let (config, what, given) = (asked.config()?, version.what(asked), asked.what.names_given());
+        what.apply_values(&config);
+        let is_system = |name: &String| config.systems.contains_key(name) || built_in::find(name).is_some();
+        let paths: Vec<PathBuf> = given.iter().filter(|name| !is_system(name)).map(PathBuf::from).collect();
+        let survey = survey(version, &paths, given.is_empty()).map_err(anyhow::Error::from)?;
+        let has_candidate =
+            |name: &Path| survey.candidates.values().flat_map(|found| &found.paths).any(|path| normal(path).starts_with(normal(name)));
+        let is_named =
+            |name: &&String| is_system(name) || !has_candidate(name.as_ref()) && (Path::new(name).exists() || what.is_chart(name));
+        let named: Vec<String> = given.iter().filter(is_named).chain(config.systems.keys().filter(|_| given.is_empty())).cloned().collect();
+        let manifests = |name: &String| {
+            what.manifests_given().or(config.systems.get(name).map(|system| &*system.manifests)).unwrap_or(name.as_ref()).to_owned()
+        };
+        let roots = named.iter().map(|name| (name.clone(), Candidate::named(&manifests(name)).roots()));
+        let roots: Vec<_> = roots.chain(survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots()))).collect();
+        let graph = InputGraph::within(&version.top);
+        let mut side = Self { version, asked, config, survey, graph, named, inputs: BTreeMap::new(), rendered: BTreeMap::new() };
+        side.inputs = roots
+            .into_iter()
+            .map(|(name, roots)| {
+                let inputs = side.graph.inputs(&roots);
+                (name, side.with_shared(inputs))
+            })
+            .collect();
+        Ok(side)
+    }
+
+    /// The version must be entered.
+    pub(super) fn inputs_of(&mut self, release: &Listed) -> Inputs {
+        let inputs = self.graph.of_release(release);
+        self.with_shared(inputs)
+    }
+
+    /// Adds the files of `--with` and `--values`, and names all from the top of the repository.
+    fn with_shared(&mut self, mut inputs: Inputs) -> Inputs {
+        inputs.files.append(&mut self.graph.inputs(&self.asked.what.shared_files().cloned().collect::<Vec<_>>()).files);
+        Inputs { files: inputs.files.iter().filter_map(|file| self.version.in_repository(file)).collect(), ..inputs }
+    }
+
+    /// The names of its candidates, without those that have the same inputs in the other version.
+    pub(super) fn touched(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
+        let has_same_config = self.settings() == other.settings();
+        let declaring: BTreeSet<PathBuf> = self.graph.releases.iter().filter_map(|one| self.version.in_repository(&one.file)).collect();
+        // Its Redis may use an object that another deployment makes.
+        let shared = diff.objects.iter().filter(|object| ["ConfigMap", "Secret", "PersistentVolumeClaim"].contains(&object.kind()));
+        let shared: BTreeSet<&str> = shared.map(Object::name).collect();
+        let names_one = |file: &PathBuf| {
+            let text = fs::read_to_string(self.version.top.join(file));
+            text.is_ok_and(|text| mentions_redis(&text) && shared.iter().any(|name| text.contains(*name)))
+        };
+        let taken_over = self.folders_with_changed_declaration(diff);
+        let is_proven = |name: &String, candidate: &Candidate| {
+            let Inputs { files, may_be_more } = &self.inputs[name];
+            // These may use a file or an object from anywhere, and cost little to read.
+            let is_plain =
+                matches!(candidate.kind, Kind::Manifests | Kind::Compose) && candidate.stands_alone() && files.is_disjoint(&declaring);
+            let is_same = |same: &Candidate| same.stands_alone() == candidate.stands_alone() && other.inputs[name].files == *files;
+            !is_plain
+                && !may_be_more
+                && !normal(candidate.path()).ancestors().any(|above| taken_over.contains(above))
+                && other.survey.candidates.get(name).is_some_and(is_same)
+                && !files.iter().any(|file| diff.changes(file) || !shared.is_empty() && candidate.stands_alone() && names_one(file))
+        };
+        let is_shared = |candidate: &Candidate| self.asked.what.shared_files().any(|file| normal(file) == normal(candidate.path()));
+        let is_touched = |(name, candidate): &(&String, &Candidate)| {
+            self.asked.what.names_given().contains(name) || !(is_shared(candidate) || has_same_config && is_proven(name, candidate))
+        };
+        self.survey.candidates.iter().filter(is_touched).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The folders that hold their own declaration, if a file beside that changed. With its first patch it takes over their deployments.
+    fn folders_with_changed_declaration(&self, diff: &Diff) -> BTreeSet<&Path> {
+        let changed = self.inputs.values().flat_map(|inputs| &inputs.files).filter(|file| diff.changes(file));
+        let changed: BTreeSet<Option<&Path>> = changed.map(|file| file.parent()).collect();
+        let is_changed = |one: &&Listed| self.version.in_repository(&one.file).is_some_and(|file| changed.contains(&file.parent()));
+        let releases = self.graph.releases.iter().filter(|one| one.is_folder).filter(is_changed);
+        releases.flat_map(|one| one.folders.iter().map(PathBuf::as_path).filter(move |folder| one.file.starts_with(folder))).collect()
+    }
+
+    /// What the config file adds to every run. The programs of both versions may be those of the base.
+    pub(super) fn settings(&self) -> String {
+        format!("{:?}{:?}", self.config.images, self.config.uses).replace(&self.version.top_of_base.display().to_string(), "")
+    }
+
+    /// Does work in this version's folder and within its confinement.
+    pub(super) async fn within<T>(&mut self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Problem> {
+        self.version.enter()?;
+        trust::replace(self.version.confinement.take());
+        let done = work(self).await;
+        self.version.confinement = trust::replace(None);
+        Ok(done)
+    }
+
+    /// Admits what the base has used so far.
+    pub(super) fn trust_as(&mut self, base: &Self) {
+        let own = |of_base| Confinement { top: self.version.top.clone(), is_base: false, ..of_base };
+        self.version.confinement = base.version.confinement.clone().map(own);
+    }
+
+    /// Renders the named manifests and these candidates, with these of their releases.
+    pub(super) async fn render(&mut self, candidates: &BTreeSet<String>, releases: &BTreeSet<String>) -> Result<(), Problem> {
+        self.version.selected = releases.iter().cloned().collect();
+        let what = self.version.what(self.asked);
+        what.apply_values(&self.config);
+        let all = async |side: &Self| {
+            let mut all = BTreeMap::new();
+            for found in side.survey.load(candidates).await {
+                all.insert(found.name.clone(), side.load(&what, &found.name, Some(found.loaded)).await);
+            }
+            for name in &side.named {
+                all.insert(name.clone(), side.load(&what, name, None).await);
+            }
+            all
+        };
+        self.rendered = self.within(all).await?;
+        Ok(())
+    }
+
+    /// Renders a system or a path, unless it is `loaded` already. Call it [`Self::within`] the version.
+    pub(super) async fn load(
+        &self,
+        what: &Selection,
+        name: &str,
+        loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
+    ) -> Result<Rendered, Problem> {
+        let mut paths = self.config.systems.get(name).into_iter().flat_map(|system| [&system.features, &system.manifests]);
+        if let Some(path) = paths.find(|path| !trust::admits_path(path)) {
+            return Err(anyhow::anyhow!(trust::outside_message(path)).into());
+        }
+        let subject = what.subject_of(name, &self.config, &self.version.program)?;
+        let subject = subject.ok_or_else(|| Problem::usage(format!("{name} names nothing to test")))?;
+        record_scripts(&subject.system);
+        if let Some(loaded) = loaded {
+            subject.take(&subject.system.manifests, loaded).await;
+        }
+        match subject.manifests().await {
+            Ok(set) => Ok(Rendered { subject, set }),
+            // The last object was taken out.
+            Err(error) if matches!(*error, ManifestError::Empty { .. }) => Ok(Rendered { subject, set: Arc::default() }),
+            Err(error) => Err(anyhow::Error::new(error).into()),
+        }
+    }
+
+    /// What became of the releases of each deployment.
+    pub(super) fn releases(&self) -> impl Iterator<Item = (&String, &Releases)> {
+        self.rendered.iter().filter_map(|(name, rendered)| Some((name, rendered.as_ref().ok()?.subject.releases()?)))
+    }
+}
+
+fn survey(version: &Version, paths: &[PathBuf], is_whole: bool) -> Result<Survey, ManifestError> {
+    let (mut survey, (here, absent)) = (Survey::default(), paths.iter().cloned().partition::<Vec<_>, _>(|path| path.exists()));
+    // A path that only the other version has may have another name in this one.
+    if is_whole || absent.iter().any(|path| version.other.join(path).exists()) {
+        let is_given = |path: &Path| here.iter().any(|given| normal(path).starts_with(normal(given)));
+        survey.add_repository(|found| is_whole || !version.other.join(found.path()).exists() && !is_given(found.path()))?;
+    }
+    survey.add_paths(&here)?;
+    Ok(survey)
+}
+
+/// Admits the shell scripts of a system of the base.
+fn record_scripts(system: &System) {
+    let steps = || {
+        system
+            .documents
+            .iter()
+            .flat_map(|document| &document.guarantees)
+            .flat_map(|rule| &rule.scenarios)
+            .flat_map(|scenario| &scenario.steps)
+    };
+    let mut scripts: Vec<String> =
+        steps().filter(|step| step.value.ends_with(" carried out")).filter_map(|step| step.docstring.clone()).collect();
+    if steps().any(|step| step.value.starts_with("the runbook's ") || step.value == "Redis has a certificate") {
+        let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());
+        scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));
+    }
+    scripts.iter().for_each(|script| trust::record_script(script));
+}

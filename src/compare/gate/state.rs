@@ -1,0 +1,178 @@
+//! What Redis needs of a rendered deployment, in the form in which two versions are compared and run.
+
+use super::side::{Rendered, Side};
+use crate::{
+    manifest::{
+        ManifestSet, Object, ObjectKey, Owned, Releases, Roles, Workload,
+        applications::Applications,
+        compose,
+        inventory::{Candidate, Kind},
+        pointer,
+    },
+    plan::spec::System,
+    survival::run::peers,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
+/// What a version has under the name of a set.
+#[derive(Clone, Debug)]
+pub(super) struct State {
+    /// The same where nothing that Redis needs differs.
+    pub(super) content: String,
+    /// The same where the lines are the same as well.
+    pub(super) places: String,
+    /// What Redis needs.
+    pub(super) needed: ManifestSet,
+    /// What an upgrade starts from: that, the clients with their variables, and the Secrets that a chart may look up.
+    pub(super) running: ManifestSet,
+    /// What `verify` takes for it.
+    pub(super) name: String,
+    /// The paths that were read, as `verify` takes them.
+    pub(super) paths: Vec<String>,
+    /// The arguments that add files from outside these paths.
+    pub(super) with: Vec<String>,
+    /// `verify` would mix it up with another set on the same command line.
+    pub(super) runs_alone: bool,
+    /// The hashes of what Redis needs, as an installation and as an upgrade applies it.
+    pub(super) hashes: String,
+    /// The workloads that run Redis.
+    pub(super) redis: BTreeSet<String>,
+    /// The claims that they mount.
+    pub(super) claims: BTreeSet<String>,
+    /// Those that are caches by their own and all their clients' settings, each with whether it saves snapshots.
+    pub(super) evident_caches: BTreeMap<ObjectKey, bool>,
+    /// Objects that they need and the set does not have.
+    pub(super) missing: BTreeSet<ObjectKey>,
+    /// What Redis needs as an upgrade applies it, if that differs.
+    pub(super) upgraded: Option<ManifestSet>,
+    /// The identity and namespace of each declaration of a release.
+    pub(super) releases: BTreeSet<(String, String)>,
+    pub(super) owned: Vec<Owned>,
+    /// The claims and namespaces that their deployment tool does not prune.
+    pub(super) protected: BTreeSet<ObjectKey>,
+}
+
+impl State {
+    /// `None` without a Redis that can run on the target.
+    pub(super) async fn of(side: &Side<'_>, Rendered { subject, set: whole }: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
+        let (System { name, manifests, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
+        let roles = Roles::of(whole);
+        let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(whole)).collect();
+        if roles.redis.is_empty() && resources.is_empty() {
+            return None;
+        }
+        let (mut needed, applications) = (whole.relevant(&roles), subject.applications().await);
+        for object in resources.iter().flat_map(|resource| crate::manifest::operator::named_by(resource, &whole.objects).chain([*resource]))
+        {
+            if needed.set.get(&object.key()).is_none() {
+                needed.set.objects.push(object.clone());
+            }
+        }
+        let upgraded = subject.upgraded().await;
+        // Guarantees may judge any field, and a client that restarts in an upgrade may get another password than Redis has.
+        let secrets = |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
+        let is_exact = candidate.is_none() || upgraded.as_ref().is_some_and(|set| secrets(set) != secrets(&needed.set));
+        let compared = |set: &ManifestSet| if is_exact { set.clone() } else { without_versions(set, &applications) };
+        let hashes = format!("{:?}{:?}", compared(&needed.set).hashes(), upgraded.as_ref().map(|set| compared(set).hashes()));
+        let clients = Applications::of_set(&compared(whole)).fingerprint() + &subject.workers().await.fingerprint();
+        // A policy may select a client by its version.
+        let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
+        // Guarantees are compared with their places in the feature: a change there runs them.
+        let content = format!("{hashes}{:?}{images}{clients}{faults}", subject.system.documents);
+        let lines: Vec<_> = applications.connections.iter().map(|one| (&one.clients, &one.setting, &one.place)).collect();
+        let places = format!("{content}{:?}", needed.set.objects.iter().map(|object| &object.places).collect::<Vec<_>>());
+        let places = format!("{places}{lines:?}{}", subject.releases().map(Releases::values_text).unwrap_or_default());
+        // The folders of a run have names of their own.
+        let folders = [&side.version.program, &side.version.top].map(|folder| folder.display().to_string());
+        let [content, places] = [content, places].map(|text| folders.iter().fold(text, |text, folder| text.replace(folder, "")));
+        let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
+        let claims = redis.iter().flat_map(|key| claims(whole, key)).collect();
+        let redis = redis.into_iter().map(ToString::to_string).chain(resources.iter().map(|resource| resource.key().to_string())).collect();
+        let text = |path: &PathBuf| path.display().to_string();
+        let paths: Vec<String> = candidate.map_or_else(|| vec![text(manifests)], |candidate| candidate.paths.iter().map(text).collect());
+        let with: Vec<String> =
+            candidate.iter().flat_map(|candidate| &candidate.with).map(|file| format!("--with={}", text(file))).collect();
+        let caches = roles.redis.iter().filter(|one| applications.evident_cache(one).is_some());
+        let declared = subject.releases().into_iter().flat_map(|all| &all.declared);
+        Some(Self {
+            evident_caches: caches.map(|one| (one.server.id.workload.clone(), !one.server.config.saves().is_empty())).collect(),
+            upgraded,
+            releases: declared.map(|one| (one.identity.clone(), one.namespace.clone())).collect(),
+            owned: subject.releases().map(|all| all.owned.clone()).unwrap_or_default(),
+            protected: needed.set.objects.iter().filter(|one| one.is_protected_from_pruning(subject.releases())).map(Object::key).collect(),
+            name: candidate.and(paths.last()).unwrap_or(name).clone(),
+            runs_alone: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose),
+            paths,
+            with,
+            hashes,
+            content,
+            places,
+            redis,
+            claims,
+            running: running(whole, &needed.set, applications.client_objects(whole)),
+            missing: needed.missing,
+            needed: needed.set,
+        })
+    }
+
+    /// For each Redis workload, what decides its results: without the objects that only other servers need.
+    pub(super) fn by_redis(&self) -> BTreeMap<String, String> {
+        let mut all = BTreeMap::<String, String>::new();
+        for set in [&self.needed].into_iter().chain(&self.upgraded) {
+            let roles = Roles::of(set);
+            for redis in &roles.redis {
+                let (mut own, peers) = (roles.clone(), peers(&roles, redis));
+                own.redis.retain(|other| peers.iter().any(|(peer, _)| peer.id == other.server.id));
+                let text = format!("{:?}{}", set.relevant(&own).set.hashes(), self.content.trim_start_matches(&self.hashes));
+                all.entry(redis.server.id.workload.to_string()).or_default().push_str(&text);
+            }
+        }
+        all
+    }
+}
+
+/// The set without what each release of an application changes and no event uses: the image tags of clients, and version labels outside
+/// the pods that run.
+fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestSet {
+    let strip = |object: &Object| {
+        let (mut json, client) = (object.json.clone(), Workload::of(object).filter(|_| applications.only_uses_redis(&object.key())));
+        let labels =
+            [("/metadata/labels", !["Pod", "Namespace"].contains(&object.kind())), ("/spec/template/metadata/labels", client.is_some())];
+        for (at, _) in labels.into_iter().filter(|(_, is_unused)| *is_unused) {
+            for name in ["app.kubernetes.io/version", "helm.sh/chart"] {
+                pointer::remove(&mut json, &pointer::join(at, name));
+            }
+        }
+        for container in client.into_iter().flat_map(|workload| workload.containers()) {
+            let image = container.json["image"].as_str().and_then(|image| image.split('@').next()).unwrap_or_default();
+            let name = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name);
+            pointer::set(&mut json, &format!("{}/image", container.pointer), name.into());
+        }
+        Object::made(json, object.place.clone())
+    };
+    ManifestSet { objects: set.objects.iter().map(strip).collect(), remarks: Vec::new() }
+}
+
+fn running(whole: &ManifestSet, needed: &ManifestSet, mut keys: BTreeSet<ObjectKey>) -> ManifestSet {
+    keys.extend(needed.objects.iter().chain(whole.of_kind("Secret")).map(Object::key));
+    ManifestSet { objects: whole.objects.iter().filter(|object| keys.contains(&object.key())).cloned().collect(), remarks: Vec::new() }
+}
+
+/// The claims of a workload's pods, by the names that they have on a cluster.
+pub(super) fn claims(set: &ManifestSet, key: &ObjectKey) -> Vec<String> {
+    let Some(workload) = set.get(key).and_then(Workload::of) else { return Vec::new() };
+    let object = workload.object;
+    let mounted = object.items_at(&format!("{}/volumes", workload.pod_spec()));
+    let mounted = mounted.filter_map(|(_, volume)| volume.pointer("/persistentVolumeClaim/claimName")?.as_str().map(ToOwned::to_owned));
+    let templates = object.items_at("/spec/volumeClaimTemplates");
+    let templates = templates.filter_map(|(_, claim)| Some(format!("{}-{}", claim.pointer("/metadata/name")?.as_str()?, key.name)));
+    let on_host = |name: &str| {
+        let volume = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == name)?.json["metadata"]["annotations"]
+            .get(compose::VOLUME)?;
+        Some(volume.as_str()?.to_owned())
+    };
+    mounted.chain(templates).map(|name| on_host(&name).unwrap_or_else(|| format!("claim {}/{name}", key.namespace))).collect()
+}

@@ -1,0 +1,230 @@
+//! Runs `verify` in a version of the files, unless the same was run before.
+
+use super::{past, request::Request, set::Set, state::State, uses::Uses, version::Version};
+use crate::{
+    config::Config,
+    manifest::normal,
+    scenario::{
+        problem::Problem,
+        selection::{Choice, Selection, child_report, child_report::Report},
+    },
+    targets::image::is_without_registries,
+    verdict::{ScenarioResult, Verdict, survival::Event},
+};
+use anyhow::Context as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    path::Path,
+};
+use tokio::process::Command;
+
+/// Upgrades that run on this machine at the same time, each in a process of its own.
+const AT_ONCE: usize = 4;
+
+/// What is run in both versions.
+pub(super) struct Runs<'r> {
+    pub(super) versions: &'r [Version; 2],
+    pub(super) configs: &'r [Config; 2],
+    pub(super) asked: &'r Request<'r>,
+    pub(super) events: &'r [Choice],
+    pub(super) guarantees: &'r [String],
+    /// No cached verdict is used.
+    pub(super) is_repeat: bool,
+}
+
+impl Runs<'_> {
+    /// For each set its verdict before the change, after it, and of the upgrade; an empty one where nothing was to be tried.
+    ///
+    /// # Errors
+    /// A run gave no report.
+    pub(super) async fn all(&self, sets: &[Set]) -> Result<Vec<[Verdict; 3]>, Problem> {
+        let (at_once, [old, new]) = (if self.asked.what.is_local { AT_ONCE } else { 1 }, self.versions);
+        let upgrades = stream::iter(sets).map(|set| upgrade(new, set, self)).buffered(at_once).try_collect::<Vec<_>>();
+        let (before, after) = (verdicts(old, sets, self), verdicts(new, sets, self));
+        // A cluster or a namespace is for one run at a time.
+        let (before, after, upgrades) =
+            if at_once > 1 { futures::try_join!(before, after, upgrades)? } else { (before.await?, after.await?, upgrades.await?) };
+        let all = before.into_iter().zip(after).zip(upgrades).zip(sets);
+        Ok(all.map(|(((before, after), upgrade), set)| without_unchanged([before, after, upgrade], set)).collect())
+    }
+
+    fn what(&self, version: &Version) -> Selection {
+        Selection { guarantees: self.guarantees.to_vec(), ..version.what(self.asked) }
+    }
+
+    fn options(&self, what: &Selection, set: &Set) -> Vec<String> {
+        let unchanged = set.unchanged().iter().map(|redis| format!("--unchanged={redis}")).collect();
+        [what.options(self.asked.config.as_deref()), unchanged, Uses::of(set, self.configs).options()].concat()
+    }
+
+    /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it.
+    fn key(&self, side: usize, content: &str, options: &[String]) -> String {
+        past::key(&format!("{content}{:?}", self.configs[side].limits), options)
+    }
+
+    fn cached(&self, key: &str) -> Option<Verdict> {
+        if self.is_repeat { None } else { past::read(key) }
+    }
+}
+
+/// A Redis that the change does not touch decides nothing, even if it ran.
+fn without_unchanged(mut verdicts: [Verdict; 3], set: &Set) -> [Verdict; 3] {
+    let unchanged = set.unchanged();
+    for verdict in &mut verdicts {
+        verdict.scenarios.retain(|scenario| scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis)));
+    }
+    verdicts
+}
+
+/// Whether a remark says that a program of this machine ran for an image.
+pub(super) fn names_a_stand_in(remark: &str) -> bool {
+    remark.contains(" in its place")
+}
+
+/// Why a new image is not tested, if its registry was asked in vain.
+pub(super) fn failed_pull(image: &str, remarks: &[String]) -> Option<String> {
+    let remark = remarks.iter().find(|remark| remark.starts_with(&format!("{image}: ")) && remark.contains(" in its place: "))?;
+    Some(format!("the new image was not tested: {remark}"))
+}
+
+fn cache_unless_pull_failed(key: &str, verdict: &Verdict) {
+    // The registry may give the image next time.
+    if is_without_registries() || !verdict.remarks.iter().any(|remark| remark.contains(" in its place: ")) {
+        past::keep(key, verdict);
+    }
+}
+
+/// Applies the set as it is after the change over the set as it was.
+async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Verdict, Problem> {
+    let is_asked =
+        (runs.events.is_empty() || runs.events.iter().any(|choice| choice.includes(Event::Upgrade))) && runs.what(version).takes("GEN-9");
+    let [Some(old), Some(new)] = &set.states else { return Ok(Verdict::default()) };
+    let running = [old, new].map(|state| state.running.hashes());
+    if !is_asked || old.hashes == new.hashes && running[0] == running[1] {
+        return Ok(Verdict::default());
+    }
+    let what = runs.what(version).of_a_path();
+    let mut options = runs.options(&what, set);
+    options.extend(["--event".into(), Event::Upgrade.to_string(), "--from-supplied".into()]);
+    let key = |options: &[String]| runs.key(1, &format!("{}{}{}{running:?}", set.name, old.content, new.places), options);
+    if let Some(known) = runs.cached(&key(&options)) {
+        return Ok(known);
+    }
+    // The old manifests are rendered already, with their own values.
+    let file = tempfile::Builder::new().prefix("base").suffix(".yaml").tempfile_in(version.top.with_file_name(""));
+    let file = file.context("there is no temporary file")?;
+    fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
+    let from = ["--from".to_owned(), file.path().display().to_string()];
+    // A folder may have the name of a system.
+    let as_path =
+        |name: &String| if version.folder.join(name).exists() && !name.contains('/') { format!("./{name}") } else { name.clone() };
+    let paths: Vec<String> = new.paths.iter().map(as_path).collect();
+    let report = run(version, &paths, &[&options[..], &new.with, &from].concat(), &what.evidence).await?;
+    let mut report = serde_json::json!(report);
+    name_the_base(&mut report, &from[1]);
+    let report: Verdict = serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
+    let system = set.names[1].clone().unwrap_or_default();
+    let scenarios = report.scenarios.into_iter().map(|scenario| ScenarioResult { system: system.clone(), ..scenario }).collect();
+    let verdict = Verdict { scenarios, ..report };
+    cache_unless_pull_failed(&key(&options), &verdict);
+    Ok(verdict)
+}
+
+/// Replaces each place in the temporary file of the old manifests, whose name and lines tell a reader nothing.
+fn name_the_base(report: &mut Value, file: &str) {
+    const BASE: &str = "the base of the change";
+    if report["file"] == file {
+        (report["line"], report["column"]) = (Value::from(0), Value::from(0));
+    }
+    match report {
+        Value::Array(items) => items.iter_mut().for_each(|item| name_the_base(item, file)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| name_the_base(field, file)),
+        Value::String(text) => {
+            while let Some((before, after)) = text.split_once(file) {
+                let numbers = after.split(|c: char| c != ':' && !c.is_ascii_digit()).next().unwrap_or_default().trim_end_matches(':');
+                *text = [before, BASE, after.strip_prefix(numbers).unwrap_or(after)].concat();
+            }
+        }
+        _ => {}
+    }
+}
+
+/// What each set came to in a version.
+async fn verdicts(version: &Version, sets: &[Set], runs: &Runs<'_>) -> Result<Vec<Verdict>, Problem> {
+    let (side, what) = (version.side, runs.what(version));
+    let named: Vec<Choice> = runs.events.iter().copied().filter(|choice| *choice != Choice::One(Event::Upgrade)).collect();
+    if named.is_empty() && !runs.events.is_empty() {
+        return Ok(vec![Verdict::default(); sets.len()]);
+    }
+    let options_of = |set: &Set| -> Vec<String> {
+        let mut events = named.clone();
+        if (named.is_empty() || named.contains(&Choice::Default)) && what.limited_by().is_empty() {
+            events.extend(set.touched_events().into_iter().map(Choice::One));
+            events.extend((named.is_empty() && !events.is_empty()).then_some(Choice::Default));
+        }
+        let events = events.into_iter().flat_map(|event| ["--event".to_owned(), event.to_string()]);
+        runs.options(&what, set).into_iter().chain(events).collect()
+    };
+    // A pull changes what the images of the cache are, and with them the key.
+    let key = |set: &Set, options: &[String]| Some(runs.key(side, &set.states[side].as_ref()?.places, options));
+    let (mut verdicts, mut missing) = (Vec::new(), BTreeMap::<(Vec<String>, Option<usize>), Vec<(usize, &State)>>::new());
+    for (index, set) in sets.iter().enumerate() {
+        let options = options_of(set);
+        let known = key(set, &options).map_or_else(|| Some(Verdict::default()), |key| runs.cached(&key));
+        if let (None, Some(state)) = (&known, &set.states[side]) {
+            missing.entry((options, state.runs_alone.then_some(index))).or_default().push((index, state));
+        }
+        verdicts.push(known.unwrap_or_default());
+    }
+    for ((options, alone), group) in missing {
+        let (names, with) = match (alone, group.as_slice()) {
+            (Some(_), [(_, state)]) => (state.paths.clone(), &state.with[..]),
+            // An overlay may start from the same state as its base.
+            _ => (group.iter().map(|(_, state)| &state.name).collect::<BTreeSet<_>>().into_iter().cloned().collect(), &[][..]),
+        };
+        let report = run(version, &names, &[&options, with].concat(), &what.evidence).await?;
+        for (index, state) in group {
+            let is_own = |scenario: &&ScenarioResult| normal(scenario.system.as_ref()) == normal(state.name.as_ref());
+            let named = |scenario: &ScenarioResult| ScenarioResult { system: state.name.clone(), ..scenario.clone() };
+            let scenarios = report.scenarios.iter().filter(is_own).map(named).collect();
+            verdicts[index] = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.interrupted };
+            if let Some(key) = key(&sets[index], &options) {
+                cache_unless_pull_failed(&key, &verdicts[index]);
+            }
+        }
+    }
+    Ok(verdicts)
+}
+
+async fn run(version: &Version, names: &[String], options: &[String], evidence: &Path) -> Result<Verdict, Problem> {
+    let program = env::current_exe().context("this program cannot be started again")?;
+    let mut command = Command::new(program);
+    command.args(["verify", "--for-comparison"]).args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
+    // A comparison must not depend on timing.
+    command.args(["--no-config-limits", "--"]).args(names);
+    if let Some(confinement) = &version.confinement {
+        command.env_clear().envs(confinement.environment());
+    }
+    let output = child_report::output(command.current_dir(&version.folder)).await?;
+    // What cannot run is compared without a run.
+    let without_untested = |mut verdict: Verdict| {
+        let is_untested = |scenario: &ScenarioResult| {
+            scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.untested.contains(&survival.redis))
+        };
+        verdict.scenarios.retain(|scenario| !is_untested(scenario));
+        verdict
+    };
+    serde_json::from_slice(&output.stdout).map(Report::into_verdict).map(without_untested).map_err(|error| {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = stderr.lines().skip_while(|line| !line.starts_with("error: ")).collect::<Vec<_>>().join("\n");
+        let stderr =
+            if stderr.is_empty() { format!("it gave no report: {error}") } else { stderr.trim_start_matches("error: ").to_owned() };
+        Problem::from(anyhow::anyhow!(
+            "the manifests could not be tested as they were {} the change\n{stderr}",
+            ["before", "after"][version.side]
+        ))
+    })
+}

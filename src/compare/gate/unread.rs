@@ -1,0 +1,76 @@
+//! Names the edited files that define a Redis and that no deployment reads, such as those of Terraform. It never lets a change pass.
+
+use super::{diff::Diff, gaps::Gap, set::Set, side::Side};
+use crate::{
+    manifest::{
+        Concern,
+        inventory::{Kind, is_foreign},
+        relative,
+    },
+    scenario::problem::Problem,
+    verdict::change::Changes,
+};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The inputs of these sets and of the releases that rendering has shown.
+pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<BTreeSet<PathBuf>, Problem> {
+    let mut read: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
+    for side in sides {
+        side.version.enter()?;
+        let releases: Vec<_> = side.releases().flat_map(|(_, releases)| &releases.declared).cloned().collect();
+        read.extend(releases.iter().flat_map(|release| side.inputs_of(release).files));
+    }
+    Ok(read)
+}
+
+pub(super) fn report(sides: &[Side<'_>; 2], diff: &Diff, read: &BTreeSet<PathBuf>, changes: &mut Changes) {
+    let (version, given) = (&*sides[1].version, sides[1].asked.what.names_given());
+    let scope: Vec<PathBuf> = given
+        .iter()
+        .map(Path::new)
+        .chain(given.is_empty().then_some(Path::new("")))
+        .filter_map(|path| version.in_repository(path))
+        .collect();
+    let files =
+        diff.edited.iter().filter(|file| !read.contains(*file) && !is_foreign(file) && scope.iter().any(|path| file.starts_with(path)));
+    let files: Vec<_> = files.map(|file| (file, sides.each_ref().map(|side| definitions(side, file)))).collect();
+    // What only moved to another file has not changed.
+    let all = [0, 1].map(|side| files.iter().flat_map(|(_, parts)| parts[side].clone()).collect::<BTreeSet<_>>());
+    for (file, parts) in &files {
+        let others = if sides.iter().all(|side| side.version.top.join(file).exists()) { parts } else { &all };
+        if (0..2).any(|side| !parts[side].is_subset(&others[1 - side])) {
+            let file = relative(&version.folder, &version.top.join(file));
+            let name = file.display().to_string();
+            let reason = format!(
+                "{name} configures a Redis that no deployment here renders; add --values if a chart needs them, or test the result with `verify --from`"
+            );
+            Gap::of_file(file, reason).report(&name, true, sides.each_ref().map(|side| &side.config), changes);
+        }
+    }
+}
+
+/// What a file says about a Redis server. One for `--env-file` does so by the variables that a Redis service beside it uses.
+fn definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
+    let (top, name) = (&side.version.top, file.file_name().unwrap_or_default().to_string_lossy());
+    let has = |words: &[&str]| name.split(['.', '-', '_']).any(|word| words.contains(&word));
+    let mut parts = Concern::of(top, file).parts;
+    if has(&["env"]) && !has(&["example", "sample", "dist", "template"]) {
+        let projects =
+            side.survey.candidates.values().filter(|candidate| candidate.kind == Kind::Compose).flat_map(|candidate| &candidate.paths);
+        let projects =
+            projects.filter_map(|path| side.version.in_repository(path)).filter(|path| file.starts_with(path.with_file_name("")));
+        let services: String = projects.flat_map(|path| Concern::of(top, &path).parts).collect();
+        let after_signs = services.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
+        let used: BTreeSet<&str> =
+            after_signs.filter_map(|rest| rest.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next()).collect();
+        // This version may not have the file.
+        let text = fs::read_to_string(top.join(file)).unwrap_or_default();
+        let is_used = |line: &&str| line.split_once('=').is_some_and(|(name, _)| used.contains(name.trim_start_matches("export ").trim()));
+        parts.extend(text.lines().filter(is_used).map(str::to_owned));
+    }
+    parts
+}

@@ -1,0 +1,102 @@
+//! Keeps a change from running its own programs on this machine: those come from the base.
+
+use super::{diff::reads, request::Request, set::Set, version::Version};
+use crate::{
+    base::trust::{Confinement, REMEDY},
+    config,
+    config::Config,
+    manifest::embedded,
+    scenario::problem::Problem,
+    verdict::change::Changes,
+};
+use anyhow::Context as _;
+use serde_json::{Value, json};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// Extensions of files that no shell step runs. Scripts in features and runbooks are compared with those of the base.
+const DATA: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
+
+/// Confines both versions, and gives the change the base's config for everything that reaches this machine.
+pub(super) fn confine(
+    versions: &mut [Version; 2],
+    asked: &Request<'_>,
+    base: &Config,
+    named: &[String],
+    changes: &mut Changes,
+) -> Result<(), Problem> {
+    for version in versions.iter_mut() {
+        version.confinement = Some(Confinement {
+            top: version.top.clone(),
+            is_base: version.side == 0,
+            compose_variables: named.iter().cloned().collect(),
+            variables: base.clients.iter().filter_map(|client| client.password_env.clone()).collect(),
+            ..Confinement::default()
+        });
+    }
+    let name = asked.config.clone().unwrap_or_else(|| config::FILE.into());
+    let files = versions.each_ref().map(|version| version.folder.join(&name));
+    if name.is_absolute() || !files.iter().any(|file| file.is_file()) {
+        return Ok(());
+    }
+    let read =
+        |file: &PathBuf| fs::read_to_string(file).ok().and_then(|text| embedded(&text)).filter(Value::is_object).unwrap_or(json!({}));
+    let [mut old, mut new] = files.each_ref().map(read);
+    let programs: Vec<Value> = old["images"].as_object().into_iter().flatten().map(|(_, program)| program.clone()).collect();
+    let mut held_back = Vec::new();
+    // Another image may get a program that the base already runs.
+    if let Some(images) = new.get_mut("images").and_then(Value::as_object_mut) {
+        let count = images.len();
+        images.retain(|_, program| programs.contains(program));
+        held_back.extend((images.len() < count).then_some("images"));
+    }
+    for key in ["clients", "registries"] {
+        held_back.extend((old[key] != new[key] && !new[key].is_null()).then_some(key));
+        new[key] = old[key].clone();
+    }
+    changes.undecided.extend(held_back.iter().map(|key| format!("the change to `{key}` in {} was not used; {REMEDY}", name.display())));
+    for (config, file) in [&mut old, &mut new].into_iter().zip(&files) {
+        for program in config.get_mut("images").and_then(Value::as_object_mut).into_iter().flatten().map(|(_, program)| program) {
+            if let Some(path) = program.as_str().filter(|path| path.contains('/')) {
+                *program = json!(files[0].with_file_name(path));
+            }
+        }
+        config.as_object_mut().into_iter().for_each(|keys| keys.retain(|_, value| !value.is_null()));
+        remove(file).and_then(|()| fs::write(file, config.to_string())).context("the config file cannot be copied")?;
+    }
+    Ok(())
+}
+
+/// Gives shell steps the base's version of every file that they might run. A file that pods need stays, and then no shell step runs.
+pub(super) fn hold_back_programs(
+    [base, change]: &mut [Version; 2],
+    changed: &[PathBuf],
+    sets: &[Set],
+    changes: &mut Changes,
+) -> Result<(), Problem> {
+    let Some(confinement) = change.confinement.as_mut().filter(|confinement| !confinement.scripts.is_empty()) else { return Ok(()) };
+    for path in changed {
+        let (old, new) = (base.top.join(path), change.top.join(path));
+        let is_script = fs::read(&new).is_ok_and(|bytes| bytes.starts_with(b"#!"));
+        if path.extension().is_some_and(|extension| DATA.iter().any(|data| extension == *data)) && !is_script {
+            continue;
+        }
+        if sets.iter().any(|set| reads(&set.sources, path)) || old.is_dir() || new.is_dir() {
+            confinement.altered_program = Some(path.clone());
+            continue;
+        }
+        changes.remarks.extend(is_script.then(|| format!("shell steps do not get the change to {}; {REMEDY}", path.display())));
+        let restore = || {
+            if old.is_file() { fs::create_dir_all(new.with_file_name("")).and_then(|()| fs::copy(&old, &new).map(drop)) } else { Ok(()) }
+        };
+        remove(&new).and_then(|()| restore()).with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+    }
+    Ok(())
+}
+
+/// Removes a file or a link, if there is one.
+fn remove(file: &Path) -> io::Result<()> {
+    fs::remove_file(file).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,87 @@
+//! A version of the files in a folder of its own.
+
+use super::request::Request;
+use crate::{
+    base::trust::Confinement,
+    compare::versions::{LeftOut, Repository, VersionError},
+    manifest::{compose, normal},
+    scenario::{problem::Problem, selection::Selection},
+};
+use std::{
+    collections::BTreeSet,
+    env,
+    path::{Path, PathBuf},
+};
+
+/// All files of a version.
+pub(super) struct Version {
+    /// Where they begin.
+    pub(super) top: PathBuf,
+    pub(super) top_of_base: PathBuf,
+    /// The base of reported paths: what the user's current folder is there, or the beginning.
+    pub(super) folder: PathBuf,
+    /// The same folder in the other version.
+    pub(super) other: PathBuf,
+    /// What it may reach outside; `None` if the change is trusted.
+    pub(super) confinement: Option<Confinement>,
+    /// What comes with the program, where the folder is no checkout of it.
+    pub(super) program: PathBuf,
+    /// What is not there.
+    pub(super) left_out: Vec<LeftOut>,
+    /// The declared releases to render, at any depth.
+    pub(super) selected: Vec<String>,
+    /// The subjects of what cannot run.
+    pub(super) untested: BTreeSet<String>,
+    /// 0 before the change, 1 after it.
+    pub(super) side: usize,
+}
+
+impl Version {
+    pub(super) fn write(repository: &Repository, id: &str, side: usize, scratch: &Path, below: &Path) -> Result<Self, VersionError> {
+        // Compose names a project after its folder, without these signs. So both copies give the name that the repository gives.
+        let name = compose::project_name(&repository.top.file_name().unwrap_or_default().to_string_lossy());
+        let tops = ["~", "+"].map(|sign| scratch.join(format!("{name}{sign}")));
+        let [top, other, top_of_base] = [side, 1 - side, 0].map(|side| tops[side].clone());
+        let left_out = repository.write(id, &top)?;
+        let folder: PathBuf = top.join(below).components().collect();
+        // In this version it may not be there yet, or no longer.
+        std::fs::create_dir_all(&folder)?;
+        // Releases name paths from the top, which this marks.
+        std::fs::create_dir_all(top.join(".git"))?;
+        Ok(Self {
+            top,
+            top_of_base,
+            folder,
+            other: other.join(below),
+            confinement: None,
+            program: scratch.join("program"),
+            left_out,
+            selected: Vec::new(),
+            untested: BTreeSet::new(),
+            side,
+        })
+    }
+
+    /// What the user asked for, with the files of this version.
+    pub(super) fn what(&self, asked: &Request<'_>) -> Selection {
+        let mut what = asked.what.within(&self.folder, &self.other, asked.here);
+        what.charts.rendered.clone_from(&self.selected);
+        what
+    }
+
+    /// A path from this version's folder, as it is from the top of the repository; `None` if it is outside.
+    pub(super) fn in_repository(&self, path: &Path) -> Option<PathBuf> {
+        Some(normal(&self.folder.join(path)).strip_prefix(&self.top).ok()?.to_owned())
+    }
+
+    /// Enters the folder: manifests and the config file name each other by relative paths.
+    pub(super) fn enter(&self) -> Result<(), Problem> {
+        Ok(env::set_current_dir(&self.folder).map_err(anyhow::Error::from)?)
+    }
+
+    /// An error as a reader knows the files.
+    pub(super) fn describe(&self, problem: &Problem) -> String {
+        let text = format!("{:#}", problem.error);
+        [&self.folder, &self.top].iter().fold(text, |text, folder| text.replace(&format!("{}/", folder.display()), ""))
+    }
+}

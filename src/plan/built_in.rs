@@ -1,0 +1,135 @@
+//! What the engine may know of a built-in system. `src/systems/` supplies the list, `BuiltIn::ALL`.
+
+use crate::{
+    manifest::{ManifestSet, ObjectKey, Roles},
+    plan::{
+        example_server::ExampleServer,
+        mutants::{Mutant, generic},
+    },
+};
+
+/// A heading in the list of steps, and the steps, files or folders below it.
+pub(crate) type Topic = (&'static str, &'static [&'static str]);
+/// Chooses workloads of a manifest set.
+type Workloads = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
+
+/// A system that comes with the program.
+pub(crate) struct BuiltIn {
+    /// Its folder in `features/`, `k8s/` and `src/systems/`.
+    pub(crate) name: &'static str,
+    /// What the ids of its guarantees begin with.
+    pub(crate) id_prefix: &'static str,
+    /// The kustomization that its document applies.
+    pub(crate) entry: &'static str,
+    /// The topics of its steps, with paths below `src/systems/`.
+    pub(crate) topics: &'static [Topic],
+    pub(crate) servers: &'static [ExampleServer],
+    pub(crate) mutants: &'static [&'static [Mutant]],
+    /// Which mutants of the generic features `mutate` tries on its manifests by default.
+    pub(crate) generic_mutants: GenericMutants,
+    /// The guarantees that `demo --tour` shows, each with a title.
+    pub(crate) tour: &'static [(&'static str, &'static str)],
+    /// Workloads that belong to the system even if their manifests do not mention Redis.
+    pub(crate) related: Workloads,
+    /// Workloads that are applied without pods, until one of its steps starts them.
+    pub(crate) started_on_demand: Workloads,
+    /// The Service ports of applications that find Redis without being configured for it.
+    pub(crate) client_ports: &'static [u64],
+    pub(crate) client_metrics: Option<ClientMetrics>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GenericMutants {
+    None,
+    All,
+    /// Leaves out those of the events that any Redis has.
+    OfFailoverAndUses,
+    /// Only those of workers. This example server is the worker.
+    OfWorker(&'static str),
+}
+
+/// The metrics that the client of a cache exports itself.
+pub(crate) struct ClientMetrics {
+    /// The `job` label of its series.
+    pub(crate) job: &'static str,
+    /// What all its metrics begin with.
+    pub(crate) prefix: &'static str,
+    pub(crate) hit_rate: &'static str,
+    pub(crate) hits: &'static str,
+    pub(crate) misses: &'static str,
+}
+
+impl ClientMetrics {
+    pub(crate) const fn names(&self) -> [&'static str; 3] {
+        [self.hit_rate, self.hits, self.misses]
+    }
+}
+
+impl BuiltIn {
+    /// A system that has only features and manifests.
+    pub(crate) const fn new(name: &'static str, id_prefix: &'static str) -> Self {
+        Self {
+            name,
+            id_prefix,
+            entry: ".",
+            topics: &[],
+            servers: &[],
+            mutants: &[],
+            generic_mutants: GenericMutants::None,
+            tour: &[],
+            related: |_, _| Vec::new(),
+            started_on_demand: |_, _| Vec::new(),
+            client_ports: &[],
+            client_metrics: None,
+        }
+    }
+
+    /// The manifests that generic mutants change.
+    pub(crate) fn generic_manifests(&self) -> String {
+        if self.worker().is_some() { format!("{}/{}", self.manifests(), self.entry) } else { self.manifests() }
+    }
+
+    pub(crate) fn worker(&self) -> Option<&'static str> {
+        if let GenericMutants::OfWorker(name) = self.generic_mutants { Some(name) } else { None }
+    }
+
+    /// The folder of its manifests in a checkout.
+    pub(crate) fn manifests(&self) -> String {
+        format!("k8s/{}", self.name)
+    }
+}
+
+pub(crate) fn find(name: &str) -> Option<&'static BuiltIn> {
+    BuiltIn::ALL.iter().find(|system| system.name == name)
+}
+
+pub(crate) fn names<'a>() -> impl Iterator<Item = &'a str> {
+    BuiltIn::ALL.iter().map(|system| system.name)
+}
+
+pub(crate) fn servers() -> impl Iterator<Item = &'static ExampleServer> {
+    BuiltIn::ALL.iter().flat_map(|system| system.servers)
+}
+
+pub(crate) fn client_metrics() -> impl Iterator<Item = &'static ClientMetrics> {
+    BuiltIn::ALL.iter().filter_map(|system| system.client_metrics.as_ref())
+}
+
+/// The mutants of all systems, then those of the generic features.
+pub fn mutants() -> impl Iterator<Item = &'static Mutant> {
+    BuiltIn::ALL.iter().flat_map(|system| system.mutants).copied().flatten().chain(generic::MUTANTS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn names_of_mutants_are_unique() {
+        let mut seen = BTreeSet::new();
+        for mutant in mutants() {
+            assert!(seen.insert(mutant.name), "{} is used twice", mutant.name);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Chooses the scenarios of a built-in system that apply to a tree, by their tags `@if:CONDITION` and `@unless:CONDITION`.
+//!
+//! `reference` is true of the manifests that come with the program. `runbook:ID` is true if the tree's README marks a block with that id.
+
+use super::{Document, SpecError};
+use crate::manifest::home;
+use std::{collections::BTreeSet, fs, path::Path};
+
+/// The conditions that are true of a tree.
+pub(super) struct Conditions(BTreeSet<String>);
+
+impl Conditions {
+    pub(super) fn of(tree: &Path, reference: &Path) -> Result<Self, SpecError> {
+        let mut met = BTreeSet::new();
+        if matches!((tree.canonicalize(), reference.canonicalize()), (Ok(tree), Ok(reference)) if tree == reference) {
+            met.insert("reference".to_owned());
+        }
+        if let Some(path) = [tree.join("README.md"), home(tree).join("README.md")].into_iter().find(|path| path.is_file()) {
+            let bytes = fs::read(&path).map_err(|cause| SpecError::Unreadable { path, cause })?;
+            let text = String::from_utf8_lossy(&bytes);
+            met.extend(text.lines().filter_map(|line| line.trim().strip_prefix("# runbook:")).map(|id| format!("runbook:{}", id.trim())));
+        }
+        Ok(Self(met))
+    }
+
+    /// Removes the scenarios that do not apply.
+    pub(super) fn select(&self, documents: &mut [Document]) {
+        let allows = |tag: &String| match tag.split_once(':') {
+            Some(("if", condition)) => self.0.contains(condition),
+            Some(("unless", condition)) => !self.0.contains(condition),
+            _ => true,
+        };
+        for guarantee in documents.iter_mut().flat_map(|document| &mut document.guarantees) {
+            guarantee.scenarios.retain(|scenario| scenario.tags.iter().all(allows));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::spec::{Guarantee, System};
+    use std::path::Path;
+
+    fn guarantees(system: &str, tree: Option<&Path>) -> Vec<Guarantee> {
+        let system = System::find(system, Path::new(env!("CARGO_MANIFEST_DIR")), tree).expect("a system");
+        system.documents.into_iter().flat_map(|document| document.guarantees).collect()
+    }
+
+    fn has_step(tree: Option<&Path>, words: &str) -> bool {
+        let all = guarantees("aikernel", tree);
+        all.iter().flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps).any(|step| step.value.contains(words))
+    }
+
+    #[test]
+    fn every_guarantee_keeps_a_scenario_on_any_tree() {
+        let bare = tempfile::tempdir().expect("a folder");
+        for system in crate::plan::built_in::names() {
+            let with_runbook = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s").join(system).join("overlays/tls");
+            for guarantee in [None, Some(bare.path()), Some(&with_runbook)].into_iter().flat_map(|tree| guarantees(system, tree)) {
+                assert!(!guarantee.scenarios.is_empty(), "{} has none", guarantee.id);
+            }
+        }
+    }
+
+    #[test]
+    fn a_tree_is_held_to_the_runbooks_that_it_marks_and_not_to_our_readme() {
+        let tree = tempfile::tempdir().expect("a folder");
+        std::fs::write(tree.path().join("README.md"), "```bash\n# runbook: failover\ntrue\n```\n").expect("written");
+        let steps = ["the runbook's \"failover\"", "the runbook's \"restore\"", "TLS is turned on", "a new Redis that loads"];
+        assert_eq!(steps.map(|words| has_step(Some(tree.path()), words)), [true, false, false, true]);
+        assert_eq!(steps.map(|words| has_step(None, words)), [true, true, true, true]);
+    }
+}

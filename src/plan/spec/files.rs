@@ -1,0 +1,288 @@
+//! Finds a system's feature files below a folder, and tells them from those of other Cucumber suites.
+
+use super::{SpecError, is_id, parse};
+use crate::manifest::{
+    Place, decode,
+    guard::{Guard, real},
+};
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// What a folder of features holds.
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    /// Each file once, sorted.
+    pub(super) files: Vec<PathBuf>,
+    /// What was skipped, and why.
+    pub(super) remarks: BTreeSet<String>,
+    unreadable: Vec<(PathBuf, io::Error)>,
+}
+
+impl Listing {
+    /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee, even if it is broken.
+    pub(super) fn of(top: &Path) -> Result<Self, SpecError> {
+        let mut listing = Self::walk(top);
+        let mut tagged = Vec::new();
+        for file in std::mem::take(&mut listing.files) {
+            match fs::read(&file) {
+                Ok(bytes) => tagged.push((file, IdTags::of(&bytes))),
+                Err(cause) => listing.unreadable.push((file, cause)),
+            }
+        }
+        let families: BTreeSet<&String> = tagged.iter().flat_map(|(_, tags)| &tags.of_rules).collect();
+        let with_guarantees: BTreeSet<Option<&Path>> =
+            tagged.iter().filter(|(_, tags)| !tags.of_rules.is_empty()).map(|(file, _)| file.parent()).collect();
+        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a misplaced id.
+        let is_own = |file: &Path, tags: &IdTags| {
+            let counted = if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
+            file.parent() == Some(top) || counted.iter().any(|family| families.contains(family))
+        };
+        // Without any guarantee, the error for the first file says what it lacks.
+        let has_own = tagged.iter().any(|(file, tags)| is_own(file, tags));
+        let (own, foreign): (Vec<_>, Vec<_>) = tagged.iter().partition(|(file, tags)| !has_own || is_own(file, tags));
+        listing.files = own.into_iter().map(|(file, _)| file.clone()).collect();
+        let suites: BTreeSet<PathBuf> = foreign.into_iter().map(|(file, _)| listing.outermost_without_own(top, file)).collect();
+        for (path, cause) in std::mem::take(&mut listing.unreadable) {
+            let folder = listing.outermost_without_own(top, &path);
+            // It may hold guarantees.
+            if folder == path || is_feature(&path) && !suites.contains(&folder) {
+                return Err(SpecError::Unreadable { path, cause });
+            }
+            listing.skip(&path, &format!("it cannot be read: {cause}"));
+        }
+        for suite in suites {
+            listing.skip(&suite, "no Rule in it has an id such as @SHOP-1");
+        }
+        Ok(listing)
+    }
+
+    fn walk(top: &Path) -> Self {
+        let (mut listing, mut open, guard) = (Self::default(), BTreeSet::from([top.to_owned()]), Guard::default());
+        while let Some(path) = open.pop_first() {
+            let is_below = path != top;
+            let entries = match path.metadata() {
+                _ if is_below && path.ends_with("node_modules") => {
+                    listing.skip(&path, "it holds installed packages");
+                    continue;
+                }
+                found if is_below && is_loop(top, &path, &found) => {
+                    listing.skip(&path, "the link forms a loop");
+                    continue;
+                }
+                Ok(found) if !found.is_dir() => {
+                    listing.files.extend((found.is_file() && is_feature(&path) && guard.is_first_visit(real(&path))).then_some(path));
+                    continue;
+                }
+                Ok(_) if !guard.is_first_visit(real(&path)) => continue,
+                Ok(_) => fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>),
+                // A broken link that is named neither like a feature nor like a folder.
+                Err(_) if is_below && !is_feature(&path) && path.extension().is_some() => continue,
+                Err(cause) => Err(cause),
+            };
+            match entries {
+                Ok(entries) => open.extend(entries.iter().filter(|entry| !is_of_a_tool(entry)).map(fs::DirEntry::path)),
+                Err(cause) => listing.unreadable.push((path, cause)),
+            }
+        }
+        listing
+    }
+
+    /// The largest subfolder around `path` that has none of the system's files, or else `path`.
+    fn outermost_without_own(&self, top: &Path, path: &Path) -> PathBuf {
+        let is_without_own = |folder: &&Path| *folder != top && !self.files.iter().any(|file| file.starts_with(folder));
+        path.ancestors().take_while(is_without_own).last().unwrap_or(path).to_owned()
+    }
+
+    fn skip(&mut self, path: &Path, reason: &str) {
+        self.remarks.insert(format!("{} was skipped: {reason}", path.display()));
+    }
+}
+
+fn is_feature(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
+}
+
+fn is_of_a_tool(entry: &fs::DirEntry) -> bool {
+    let name = entry.file_name();
+    // Editors lock a file by a link of this name.
+    name == ".git" || name == ".redis-conformance" || name.to_string_lossy().starts_with(".#")
+}
+
+/// Whether a link leads to itself, or to a folder that holds `top`.
+fn is_loop(top: &Path, path: &Path, found: &io::Result<fs::Metadata>) -> bool {
+    match found {
+        Ok(_) => path.is_symlink() && real(top).starts_with(real(path)),
+        Err(error) => !is_feature(path) && error.raw_os_error() == Some(nix::libc::ELOOP),
+    }
+}
+
+/// The families of a file's tags that look like ids: `SHOP` for `@SHOP-1`. They are read from the text, which may not be Gherkin.
+#[derive(Debug, Default)]
+struct IdTags {
+    all: BTreeSet<String>,
+    /// Without those on a feature, a scenario or examples, where other suites put ticket numbers.
+    of_rules: BTreeSet<String>,
+    /// The same, and also those in lower case.
+    like_rules: BTreeSet<String>,
+}
+
+impl IdTags {
+    fn of(bytes: &[u8]) -> Self {
+        let text = text_of(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+        // Only the parser knows the keywords of other languages.
+        let mut tickets = BTreeSet::new();
+        if let Ok(feature) = parse(&text) {
+            for scenario in feature.rules.iter().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios) {
+                tickets.extend(scenario.examples.iter().flat_map(|examples| &examples.tags).chain(&scenario.tags).cloned());
+            }
+            tickets.extend(feature.tags);
+        }
+        let (mut tags, mut is_on_rule) = (Self::default(), true);
+        for line in text.lines().rev().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            if !line.starts_with('@') {
+                is_on_rule = !["Feature", "Scenario", "Example"].iter().any(|keyword| line.starts_with(keyword));
+                continue;
+            }
+            for tag in line.split(['@', ' ', '\t', ',']).filter(|tag| is_id(&tag.to_uppercase())) {
+                let family = tag.split('-').next().unwrap_or_default().to_uppercase();
+                if is_on_rule && !tickets.contains(tag) {
+                    tags.of_rules.extend(is_id(tag).then(|| family.clone()));
+                    tags.like_rules.insert(family.clone());
+                }
+                tags.all.insert(family);
+            }
+        }
+        tags
+    }
+}
+
+/// The text of a feature file, whichever editor saved it.
+pub(super) fn read_text(path: &Path) -> Result<String, SpecError> {
+    let bytes = fs::read(path).map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
+    let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
+    text_of(bytes).map_err(|line| SpecError::Form { place: Place { line, ..Place::of_file(path) }, problem })
+}
+
+/// The error is the line of the first bytes that are no text.
+fn text_of(bytes: Vec<u8>) -> Result<String, u64> {
+    Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::spec::Document;
+    use rstest::rstest;
+    use std::os::unix::fs::symlink;
+    use tempfile::TempDir;
+
+    const OWN: &str = "Feature: Café\n  @SHOP-1\n  Rule: R\n    Why,\n    and why.\n\n    Scenario: s\n      Then it is\n        \"\"\"\n        a\n        b\n        \"\"\"\n";
+    const FOREIGN: &str = "Feature: Login\n  Scenario: s\n    Then it works\n";
+    const ID_ON_A_SCENARIO: &[u8] = b"Feature: F\n  @SHOP-2\n  Scenario: s\n    Then x\n";
+
+    /// A folder with `features/a.feature` and these files in `features`.
+    fn folder(files: &[(&str, &[u8])]) -> (TempDir, PathBuf) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let top = folder.path().join("features");
+        for (name, content) in [("a.feature", OWN.as_bytes())].iter().chain(files) {
+            fs::create_dir_all(top.join(name).with_file_name("")).and_then(|()| fs::write(top.join(name), content)).expect("written");
+        }
+        (folder, top)
+    }
+
+    fn skipped(top: &Path) -> Vec<String> {
+        let listing = Listing::of(top).expect("a listing");
+        let name = |remark: &String| Some(remark.strip_prefix(top.to_str()?)?.split_once(" was skipped")?.0[1..].to_owned());
+        listing.remarks.iter().filter_map(name).collect()
+    }
+
+    #[test]
+    fn subfolders_and_links_are_read_once_and_a_broken_link_is_named() -> anyhow::Result<()> {
+        let (_folder, top) =
+            folder(&[".b/b.feature", "c/c/c.FEATURE", "c/notes.md", "../shared/d.feature"].map(|name| (name, OWN.as_bytes())));
+        for (link, target) in [("c/up", ".."), ("d", "../shared"), ("e.feature", "a.feature"), ("README.md", "missing")] {
+            symlink(target, top.join(link))?;
+        }
+        assert_eq!(Listing::of(&top)?.files, [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"].map(|name| top.join(name)));
+        symlink("missing", top.join("orders"))?;
+        assert!(Listing::of(&top).is_err_and(|error| error.to_string().ends_with("orders cannot be read")));
+        Ok(())
+    }
+
+    #[rstest]
+    #[case::plain(FOREIGN.as_bytes())]
+    #[case::empty(b"")]
+    #[case::rules(b"Feature: F\n  @smoke\n  Rule: R\n    Scenario: s\n      Then x\n")]
+    #[case::tickets(b"@WEB-7\nFeature: F\n  Rule: R\n    @WEB-8 @slow\n    # Why.\n    Scenario: s\n      Then x\n")]
+    #[case::tickets_with_the_prefix_of_the_guarantees(ID_ON_A_SCENARIO)]
+    #[case::tickets_in_what_is_no_gherkin(b"Feature: F\n  @WEB-8\n  Scenario: s\n    Then x\n      | a |\n      | a | b |\n  ???\n")]
+    #[case::another_language("# language: de\nFunktionalität: F\n  @WEB-8\n  Szenario: s\n    Dann x\n".as_bytes())]
+    #[case::a_code_page(b"Fonctionnalit\xe9: F\n  Sc\xe9nario: s\n    Alors x\n")]
+    fn another_suite_is_skipped_with_one_remark(#[case] content: &[u8]) {
+        let (_folder, top) = folder(&[("web/a/login.feature", content), ("web/b/login.feature", content)]);
+        assert_eq!(Document::read_all(&top).expect("features").len(), 1);
+        assert_eq!(skipped(&top), ["web"]);
+    }
+
+    #[rstest]
+    #[case::no_then(b"Feature: F\n  @DISK-1\n  Rule: R\n    Scenario: s\n      Given x\n")]
+    #[case::no_feature(b"@DISK-1\nRule: R\n  Scenario: s\n    Then x\n")]
+    #[case::a_misspelt_keyword(b"Feature: F\n  @DISK-1\n  Rul: R\n    Scenario: s\n      Then x\n")]
+    #[case::lower_case(b"Feature: F\n  @shop-2\n  Rule: R\n    Scenario: s\n      Then x\n")]
+    #[case::a_code_page(b"Feature: Caf\xe9\n  @DISK-1\n  Rule: R\n    Scenario: s\n      Then x\n")]
+    fn a_broken_file_that_names_a_guarantee_is_an_error(#[case] content: &[u8]) {
+        let (_folder, top) = folder(&[("web/login.feature", FOREIGN.as_bytes()), ("web/disk.feature", content)]);
+        let error = Document::read_all(&top).expect_err("it is broken").to_string();
+        assert!(error.contains("web/disk.feature"), "{error}");
+    }
+
+    #[test]
+    fn an_id_on_a_scenario_beside_guarantees_is_an_error() {
+        let (_folder, top) = folder(&[("orders/a.feature", OWN.as_bytes()), ("orders/disk.feature", ID_ON_A_SCENARIO)]);
+        let error = Document::read_all(&top).expect_err("it is broken").to_string();
+        assert!(error.contains("orders/disk.feature") && error.contains("outside a Rule"), "{error}");
+    }
+
+    #[test]
+    fn a_file_without_an_id_beside_guarantees_is_named_itself() {
+        let (_folder, top) = folder(&[("orders/a.feature", OWN.as_bytes()), ("orders/new.feature", FOREIGN.as_bytes())]);
+        assert_eq!(skipped(&top), ["orders/new.feature"]);
+    }
+
+    #[test]
+    fn a_folder_with_only_another_suite_is_an_error() -> anyhow::Result<()> {
+        let (_folder, top) = folder(&[("web/login.feature", FOREIGN.as_bytes())]);
+        fs::remove_file(top.join("a.feature"))?;
+        assert!(Document::read_all(&top).is_err_and(|error| error.to_string().contains("outside a Rule")));
+        Ok(())
+    }
+
+    #[test]
+    fn packages_loops_and_broken_links_of_another_suite_are_skipped() -> anyhow::Result<()> {
+        let own = ["node_modules/a/a.feature", "../other/a.feature"].map(|name| (name, OWN.as_bytes()));
+        let (_folder, top) = folder(&[&own[..], &[("web/login.feature", FOREIGN.as_bytes()), ("orders/notes.md", b"")]].concat());
+        for (link, target) in [("loop", "loop"), ("web/root", "../.."), ("web/driver", "missing"), ("web/old.feature", "missing")] {
+            symlink(target, top.join(link))?;
+        }
+        assert_eq!(Listing::of(&top)?.files, [top.join("a.feature")]);
+        assert_eq!(skipped(&top), ["loop", "node_modules", "web", "web/driver", "web/old.feature", "web/root"]);
+        symlink("missing", top.join("orders/disk.feature"))?;
+        assert!(Listing::of(&top).is_err_and(|error| error.to_string().ends_with("disk.feature cannot be read")));
+        Ok(())
+    }
+
+    #[rstest]
+    #[case::byte_order_mark(format!("\u{feff}{OWN}").into_bytes())]
+    #[case::crlf(OWN.replace('\n', "\r\n").into_bytes())]
+    #[case::no_final_newline(OWN.trim_end().into())]
+    #[case::utf_16(format!("\u{feff}{OWN}").replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect())]
+    fn a_file_means_the_same_however_it_was_saved(#[case] content: Vec<u8>) {
+        let (_folder, top) = folder(&[("b/a.feature", &content)]);
+        let documents = Document::read_all(&top).expect("features");
+        let [plain, saved] = [0, 1].map(|index| format!("{:?}", documents[index]).replace("b/a.feature", "a.feature"));
+        assert_eq!(saved, plain);
+    }
+}

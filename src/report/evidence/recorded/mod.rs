@@ -1,0 +1,470 @@
+//! A target that writes each call, its answer and its time into the evidence; steps log nothing.
+//!
+//! Waits look many times a second: a look that saw the same as the one before is counted, not written again.
+
+use super::Evidence;
+use crate::{
+    base::redact::Redactor,
+    manifest::{Object, ObjectKey},
+    targets::{
+        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss, Manner, Process, Target,
+        TargetError, Volume,
+    },
+};
+use async_trait::async_trait;
+use serde_json::{Value, json};
+use std::{
+    collections::HashMap,
+    fmt::Display,
+    io,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+use tokio::{
+    io::{AsyncRead, ReadBuf},
+    sync::watch,
+};
+
+/// Bytes of a command's output that go into the timeline.
+const SHOWN: usize = 4096;
+
+/// Changes objects before they are applied.
+type Prepare = Box<dyn Fn(&[Object]) -> Vec<Object> + Send + Sync>;
+
+/// A log stream that teaches the redactor the secrets in each complete line.
+struct Learning {
+    log: Pin<Box<dyn AsyncRead + Send>>,
+    evidence: Evidence,
+    pending: Vec<u8>,
+}
+
+impl AsyncRead for Learning {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(self.log.as_mut().poll_read(context, buffer))?;
+        let new = &buffer.filled()[before..];
+        self.pending.extend_from_slice(new);
+        if let Some(unfinished) = new.iter().rev().position(|byte| *byte == b'\n').or(new.is_empty().then_some(0)) {
+            let complete = self.pending.len() - unfinished;
+            self.evidence.redactor().learn_from_output(&self.pending[..complete]);
+            self.pending.drain(..complete);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Decorates a target.
+pub struct Recorded<T: ?Sized> {
+    inner: Arc<T>,
+    evidence: Evidence,
+    /// What the scenario may do.
+    manner: Manner,
+    /// What each look saw last, and how many saw the same since.
+    seen: Mutex<HashMap<String, (Value, u64)>>,
+    prepare: Prepare,
+}
+
+impl<T: Target + ?Sized> Recorded<T> {
+    /// Records every call of `inner`; verbs that are not for scenarios of this manner are refused.
+    pub fn new(inner: Arc<T>, evidence: Evidence, manner: Manner) -> Self {
+        Self { inner, evidence, manner, seen: Mutex::default(), prepare: Box::new(<[Object]>::to_vec) }
+    }
+
+    /// Changes objects in this way before they are recorded and applied.
+    pub(crate) fn preparing(self, prepare: impl Fn(&[Object]) -> Vec<Object> + Send + Sync + 'static) -> Self {
+        Self { prepare: Box::new(prepare), ..self }
+    }
+
+    /// Notes a look unless it saw what the one before saw.
+    fn record_read<V, E: Display + std::error::Error>(
+        &self,
+        verb: &str,
+        of: Value,
+        began: Instant,
+        result: &Result<V, E>,
+        answer: impl Fn(&V) -> Value,
+    ) {
+        let saw = match result {
+            Ok(value) => answer(value),
+            Err(error) => chain(error).into(),
+        };
+        let key = format!("{verb} {of}");
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let same = match seen.get_mut(&key) {
+            Some((last, same)) if *last == saw => {
+                *same += 1;
+                return;
+            }
+            Some((_, same)) => *same,
+            None => 0,
+        };
+        seen.insert(key, (saw, 0));
+        drop(seen);
+        let of = if same == 0 { of } else { json!({"of": of, "looks_that_saw_the_same_before": same}) };
+        self.note(verb, of, began, result, answer);
+    }
+
+    /// Notes a call that has ended.
+    fn note<V, E: Display + std::error::Error>(
+        &self,
+        verb: &str,
+        of: Value,
+        began: Instant,
+        result: &Result<V, E>,
+        answer: impl FnOnce(&V) -> Value,
+    ) {
+        let mut call = json!({"verb": verb, "took_ms": (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0});
+        call["of"] = of;
+        match result {
+            Ok(value) => call["answer"] = answer(value),
+            Err(error) => call["error"] = chain(error).into(),
+        }
+        self.evidence.timeline("call", call);
+    }
+}
+
+/// An error with all its causes.
+fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        text.push_str(": ");
+        text.push_str(&error.to_string());
+        cause = error.source();
+    }
+    text
+}
+
+/// The start of a command's output. Secrets are taken out first, because the cut could split one.
+fn shown(redactor: &Redactor, bytes: &[u8]) -> Value {
+    let start = &bytes[..bytes.len().min(4 * SHOWN)];
+    redactor.learn_from_output(start);
+    let clean = redactor.bytes(start);
+    let text = String::from_utf8_lossy(&clean[..clean.len().min(SHOWN)]).into_owned();
+    if bytes.len().max(clean.len()) > SHOWN { json!({"text": text, "cut_from_bytes": bytes.len()}) } else { text.into() }
+}
+
+fn name(container: &ContainerRef) -> Value {
+    format!("{}/{}/{}", container.namespace, container.pod, container.container).into()
+}
+
+fn nothing<V>(_: &V) -> Value {
+    Value::Null
+}
+
+fn process(process: &Process) -> Value {
+    let Process { pod_uid, restarts, started } = process;
+    json!({"pod_uid": pod_uid, "restarts": restarts, "started": crate::base::time::rfc3339(*started)})
+}
+
+#[deny(clippy::missing_trait_methods, reason = "a verb that is not handed on would be refused in place of the target")]
+#[async_trait]
+impl<T: Target + ?Sized> Target for Recorded<T> {
+    fn name(&self) -> &'static str {
+        self.inner.name()
+    }
+
+    async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
+        let began = Instant::now();
+        if capability == Capability::NodeFaults {
+            self.manner.may("a fault of a node", Manner::Disturbs)?;
+        }
+        let of = capability.to_string().into();
+        let result = self.inner.capability(capability).await;
+        self.record_read("capability", of, began, &result, nothing);
+        result
+    }
+
+    async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
+        let objects = &(self.prepare)(objects);
+        let list: Vec<Value> = objects.iter().map(|object| object.json.clone()).collect();
+        self.evidence.redactor().objects(&list);
+        self.evidence.objects("objects.json", list);
+        let began = Instant::now();
+        let result = self.inner.apply(objects).await;
+        self.note("apply", json!({"objects": objects.len()}), began, &result, |applied| {
+            let without: Vec<String> = applied
+                .without_program
+                .iter()
+                .map(|missing| format!("{}: {} ({})", missing.owner, missing.container, missing.image))
+                .collect();
+            json!({"without_program": without, "remarks": applied.remarks})
+        });
+        result
+    }
+
+    async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.get(key).await;
+        // Waits look at objects many times a second; the status is what they look for.
+        self.record_read("get", key.to_string().into(), began, &result, |object| {
+            object.as_ref().map_or(Value::Null, |object| object["status"].clone())
+        });
+        result
+    }
+
+    async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.list(kind, namespace).await;
+        self.record_read("list", json!({"kind": kind, "namespace": namespace}), began, &result, |objects| {
+            objects.iter().map(|object| object["metadata"]["name"].clone()).collect()
+        });
+        result
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.inner.changes()
+    }
+
+    async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError> {
+        self.manner.may("delete", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.delete(key, grace).await;
+        let of = json!({"object": key.to_string(), "grace_seconds": grace.map(|grace| grace.as_secs_f64())});
+        self.note("delete", of, began, &result, nothing);
+        result
+    }
+
+    async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
+        self.manner.may("evict", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.evict(pod).await;
+        self.note("evict", pod.to_string().into(), began, &result, nothing);
+        result
+    }
+
+    async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
+        let default_class = || patch["metadata"]["annotations"].get(DEFAULT_CLASS).is_some();
+        let of_the_cluster = key.kind == "Node" || key.kind == "StorageClass" && default_class();
+        self.manner.may("patch", if of_the_cluster { Manner::Disturbs } else { Manner::Changes })?;
+        let began = Instant::now();
+        self.evidence.secrets_of(&json!([patch, {"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]}]));
+        let result = self.inner.patch(key, patch).await;
+        self.note("patch", json!({"object": key.to_string(), "patch": patch}), began, &result, nothing);
+        result
+    }
+
+    async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
+        let began = Instant::now();
+        let redactor = self.evidence.redactor();
+        redactor.learn_from_output(command.join(" ").as_bytes());
+        let result = self.inner.exec(container, command, stdin).await;
+        let of = json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
+        self.note(
+            "exec",
+            of,
+            began,
+            &result,
+            |output| json!({"code": output.code, "stdout": shown(redactor, &output.stdout), "stderr": shown(redactor, &output.stderr)}),
+        );
+        result
+    }
+
+    async fn attach(&self, container: &ContainerRef, command: &[&str]) -> Result<Attached, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.attach(container, command).await;
+        // `Attached` has no Debug, and its streams are the ledger's to record.
+        let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
+        self.note("attach", json!({"container": name(container), "command": command}), began, &noted, nothing);
+        result
+    }
+
+    async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.logs(container, previous).await.inspect(|log| self.evidence.redactor().learn_from_output(log));
+        let of = json!({"container": name(container), "previous": previous});
+        self.record_read("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
+        result
+    }
+
+    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.follow_logs(container).await;
+        let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
+        self.note("follow_logs", name(container), began, &noted, nothing);
+        Ok(Box::pin(Learning { log: result?, evidence: self.evidence.clone(), pending: Vec::new() }))
+    }
+
+    async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.process(container).await;
+        self.record_read("process", name(container), began, &result, process);
+        result
+    }
+
+    async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError> {
+        self.manner.may("kill", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.kill(container, how).await;
+        self.note("kill", json!({"container": name(container), "how": format!("{how:?}")}), began, &result, nothing);
+        result
+    }
+
+    async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
+        self.manner.may("freeze", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.freeze(container).await;
+        self.note("freeze", name(container), began, &result, nothing);
+        result
+    }
+
+    async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.is_frozen(container).await;
+        self.record_read("is_frozen", name(container), began, &result, |frozen| (*frozen).into());
+        result
+    }
+
+    async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
+        self.manner.may("thaw", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.thaw(container).await;
+        self.note("thaw", name(container), began, &result, nothing);
+        result
+    }
+
+    async fn cut(&self, links: &[Link], lost: Loss) -> Result<(), TargetError> {
+        self.manner.may("cut", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.cut(links, lost).await;
+        let of = json!({ "links": links.iter().map(Link::to_string).collect::<Vec<_>>(), "lost": lost.to_string() });
+        self.note("cut", of, began, &result, nothing);
+        result
+    }
+
+    async fn heal(&self, links: &[Link]) -> Result<(), TargetError> {
+        self.manner.may("heal", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.heal(links).await;
+        self.note("heal", links.iter().map(Link::to_string).collect(), began, &result, nothing);
+        result
+    }
+
+    async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
+        self.manner.may("stop_node", Manner::Disturbs)?;
+        let began = Instant::now();
+        let result = self.inner.stop_node(node).await;
+        self.note("stop_node", node.into(), began, &result, nothing);
+        result
+    }
+
+    async fn start_node(&self, node: &str) -> Result<(), TargetError> {
+        self.manner.may("start_node", Manner::Disturbs)?;
+        let began = Instant::now();
+        let result = self.inner.start_node(node).await;
+        self.note("start_node", node.into(), began, &result, nothing);
+        result
+    }
+
+    async fn restart_everything(&self) -> Result<(), TargetError> {
+        self.manner.may("restart_everything", Manner::Disturbs)?;
+        let began = Instant::now();
+        let result = self.inner.restart_everything().await;
+        self.note("restart_everything", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.client(namespace).await;
+        self.note("client", namespace.into(), began, &result, name);
+        result
+    }
+
+    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+        let began = Instant::now();
+        let result = self.inner.client_with_labels(container, labels).await;
+        self.note("client", container.namespace.as_str().into(), began, &result, |()| name(container));
+        result
+    }
+
+    fn skip_waits(&self, skip: crate::targets::Skip) {
+        self.inner.skip_waits(skip);
+    }
+
+    fn skipped_until(&self, pod: &ObjectKey) -> Option<std::time::Instant> {
+        self.inner.skipped_until(pod)
+    }
+
+    fn host(&self, name: &str) -> String {
+        self.inner.host(name)
+    }
+
+    async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
+        self.manner.may("new_volumes_belong_to_root", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.new_volumes_belong_to_root().await;
+        self.note("new_volumes_belong_to_root", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn limit_hit(&self) -> Option<crate::targets::Unsupported> {
+        self.inner.limit_hit().await
+    }
+
+    async fn image_volumes(&self, image: &str) -> Option<Vec<std::path::PathBuf>> {
+        self.inner.image_volumes(image).await
+    }
+
+    async fn room(&self) -> Result<u64, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.room().await;
+        self.note("room", Value::Null, began, &result, |bytes| json!(bytes));
+        result
+    }
+
+    async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
+        self.manner.may("enforce_memory_limits", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.enforce_memory_limits().await;
+        self.note("enforce_memory_limits", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
+        self.manner.may("make_volumes_resizable", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.make_volumes_resizable().await;
+        self.note("make_volumes_resizable", Value::Null, began, &result, nothing);
+        result
+    }
+
+    async fn volume(&self, container: &ContainerRef, directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.volume(container, directory).await;
+        self.note("volume", json!([container.to_string(), directory]), began, &result, |_| Value::Null);
+        result
+    }
+
+    async fn watch_disk(&self, container: &ContainerRef, directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
+        self.manner.may("watch_disk", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.watch_disk(container, directory).await;
+        self.note("watch_disk", json!([container.to_string(), directory]), began, &result, |_| Value::Null);
+        result
+    }
+
+    async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
+        let began = Instant::now();
+        let result = self.inner.shell(container).await;
+        self.note("shell", name(container), began, &result, |command| command.as_str().into());
+        result
+    }
+
+    async fn down(&self) -> Result<(), TargetError> {
+        let began = Instant::now();
+        let result = self.inner.down().await;
+        self.note("down", Value::Null, began, &result, nothing);
+        result
+    }
+}
+
+/// An error that has been reported already.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Logged(String);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,376 @@
+//! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
+
+use crate::{
+    config::Config,
+    manifest::{
+        BuildRepair, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
+        applications::{Applications, RunApplications, Workers},
+        compose,
+        inventory::{Candidate, OnBuildError},
+        neighbourhood,
+        roles::ContainerId,
+    },
+    plan::spec::System,
+    targets::WithoutProgram,
+    verdict::{Cause, survival::Survival},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock, PoisonError},
+};
+use tokio::sync::{Mutex, OnceCell};
+
+/// A rendered set, or why there is none.
+pub type Rendered = Result<Arc<ManifestSet>, Arc<ManifestError>>;
+
+/// What Redis needs of a rendered set, and what is left alone in one sentence.
+pub(super) type Needed = Result<(Arc<ManifestSet>, Option<String>), Arc<ManifestError>>;
+
+/// A variant that a feature names, such as `emptydir`.
+#[derive(Clone, Debug)]
+pub enum Variant {
+    /// The tree has an overlay of that name.
+    Overlay(PathBuf, Rendered),
+    /// The tree has none: the step makes it by a change of the set.
+    Derived,
+}
+
+/// An exporter that was seen to crash.
+#[derive(Clone, Debug)]
+pub(crate) struct Crash {
+    /// The hashes of the set in which it crashed; in another variant it may run.
+    pub(crate) manifests: BTreeMap<String, String>,
+    pub(crate) exporter: WithoutProgram,
+    pub(crate) cause: Cause,
+    pub(crate) places: Vec<Place>,
+}
+
+/// How the first deployment of a Redis went. The scenario that deploys it holds the lock.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum FirstStart {
+    #[default]
+    Open,
+    /// Each event needs its own deployment.
+    Done,
+    /// No master took writes. The row, the message and its lines hold for every event.
+    Failed(Box<Survival>, String, Vec<Place>),
+}
+
+/// By the index of the Redis and the repetition.
+type FirstStarts = BTreeMap<(Option<usize>, usize), Arc<Mutex<FirstStart>>>;
+
+/// The manifests that run before an upgrade.
+#[derive(Clone, Debug)]
+pub(crate) struct OldManifests {
+    pub(crate) path: PathBuf,
+    /// They hold their own version of the objects of `--with`.
+    pub(crate) is_supplied: bool,
+}
+
+/// A system whose manifests are rendered at most once.
+#[derive(Debug)]
+pub struct Subject {
+    /// The system.
+    pub system: System,
+    /// What the config file says about its servers and images.
+    pub(crate) config: Config,
+    /// Manifests that supply what the system's own do not contain, such as Secrets.
+    with: Vec<PathBuf>,
+    old: Option<OldManifests>,
+    supplied: OnceCell<Rendered>,
+    rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
+    releases: OnceLock<Arc<Releases>>,
+    /// Replaces the list of `releases`, once operators have run.
+    untested: Option<Vec<Untested>>,
+    remarks: std::sync::Mutex<BTreeSet<String>>,
+    crashes: std::sync::Mutex<Vec<Crash>>,
+    first_starts: std::sync::Mutex<FirstStarts>,
+    weight: OnceCell<usize>,
+    needed: OnceCell<Needed>,
+    applications: OnceCell<Arc<Applications>>,
+    run_applications: Option<RunApplications>,
+    workers: OnceCell<Arc<Workers>>,
+}
+
+impl Subject {
+    /// Nothing is rendered yet.
+    #[must_use]
+    pub fn new(system: System) -> Arc<Self> {
+        Self::supplied(system, Vec::new())
+    }
+
+    /// The same, with manifests that supply what the system's own do not contain.
+    #[must_use]
+    pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
+        Self::configured(system, with, None, Config::default(), None)
+    }
+
+    /// The same, with the user's config file.
+    pub(crate) fn configured(
+        system: System,
+        with: Vec<PathBuf>,
+        old: Option<OldManifests>,
+        config: Config,
+        run_applications: Option<RunApplications>,
+    ) -> Arc<Self> {
+        Arc::new(Self { run_applications, ..Self::unrendered(system, with, old, config) })
+    }
+
+    /// The same system with these sets in place of what its files hold.
+    pub(super) fn with_sets(&self, set: ManifestSet, old_set: Option<ManifestSet>, untested: Vec<Untested>) -> Arc<Self> {
+        let old = self.old.clone().map(|old| OldManifests { is_supplied: true, ..old });
+        let rendered = old.iter().zip(old_set).map(|(old, set)| (old.path.clone(), Ok(Arc::new(set)))).collect();
+        Arc::new(Self {
+            supplied: OnceCell::from(Ok(Arc::new(set))),
+            rendered: Mutex::new(rendered),
+            releases: self.releases.clone(),
+            untested: Some(untested),
+            run_applications: self.run_applications.clone(),
+            remarks: BTreeSet::from_iter(self.remarks()).into(),
+            ..Self::unrendered(self.system.clone(), self.with.clone(), old, self.config.clone())
+        })
+    }
+
+    fn unrendered(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config) -> Self {
+        Self {
+            untested: None,
+            system,
+            config,
+            with,
+            old,
+            supplied: OnceCell::new(),
+            rendered: Mutex::default(),
+            releases: OnceLock::new(),
+            remarks: std::sync::Mutex::default(),
+            crashes: std::sync::Mutex::default(),
+            first_starts: std::sync::Mutex::default(),
+            weight: OnceCell::new(),
+            needed: OnceCell::new(),
+            applications: OnceCell::new(),
+            run_applications: None,
+            workers: OnceCell::new(),
+        }
+    }
+
+    /// Something that the reader must know of the system as a whole; said once, however many scenarios see it.
+    pub fn remark(&self, remark: impl Into<String>) {
+        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).insert(remark.into());
+    }
+
+    /// All of these.
+    #[must_use]
+    pub fn remarks(&self) -> Vec<String> {
+        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    /// Remembers a crash, so that later scenarios can leave the exporter out.
+    pub(crate) fn record_crash(&self, crash: Crash) {
+        let mut crashes = self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
+        if !crashes.iter().any(|known| (&known.manifests, &known.exporter) == (&crash.manifests, &crash.exporter)) {
+            crashes.push(crash);
+        }
+    }
+
+    pub(crate) fn first_start(&self, redis: Option<usize>, repetition: usize) -> Arc<Mutex<FirstStart>> {
+        Arc::clone(self.first_starts.lock().unwrap_or_else(PoisonError::into_inner).entry((redis, repetition)).or_default())
+    }
+
+    /// The crashes that were recorded.
+    pub(crate) fn crashes(&self) -> Vec<Crash> {
+        self.crashes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The set that is applied.
+    pub async fn manifests(&self) -> Rendered {
+        self.supplied.get_or_init(|| async { self.supply(self.render(&self.system.manifests).await?).await }).await.clone()
+    }
+
+    /// The set with the objects of `--with`. They replace those of the same name, unless the set is a variant that changes them.
+    pub(crate) async fn supply(&self, set: Arc<ManifestSet>) -> Rendered {
+        if self.with.is_empty() {
+            return Ok(set);
+        }
+        let (base, mut supplied) = (self.render(&self.system.manifests).await?, set.as_ref().clone());
+        for path in &self.with {
+            for object in &self.render(path).await?.objects {
+                let key = object.key();
+                if set.get(&key).zip(base.get(&key)).is_some_and(|(variant, base)| variant.json != base.json) {
+                    continue;
+                }
+                match supplied.objects.iter_mut().find(|known| known.key() == key) {
+                    Some(known) => *known = object.clone(),
+                    None => supplied.objects.push(object.clone()),
+                }
+            }
+        }
+        Ok(Arc::new(supplied))
+    }
+
+    /// Of the set that is applied what its Redis needs, and what has nothing to do with it in one sentence.
+    pub async fn needed(&self) -> Needed {
+        let needed = self.needed.get_or_init(|| async {
+            let set = self.manifests().await?;
+            let relevant = set.relevant(&Roles::of(&set));
+            Ok((Arc::new(relevant.set), relevant.left_alone))
+        });
+        needed.await.clone()
+    }
+
+    pub(crate) fn names_applications(&self) -> bool {
+        self.run_applications.as_ref().is_some_and(|request| !request.names.is_empty())
+    }
+
+    /// The applications that the user lets run; none if the set cannot be read.
+    pub(crate) async fn workers(&self) -> Arc<Workers> {
+        let find = async || Some(Workers::find(self.manifests().await.ok()?.as_ref(), self.run_applications.as_ref()?));
+        Arc::clone(self.workers.get_or_init(async || Arc::new(find().await.unwrap_or_default())).await)
+    }
+
+    /// The applications of the whole set; none if it cannot be read.
+    pub(crate) async fn applications(&self) -> Arc<Applications> {
+        let read = async || Arc::new(self.manifests().await.map(|set| Applications::of_set(&set)).unwrap_or_default());
+        Arc::clone(self.applications.get_or_init(read).await)
+    }
+
+    /// What Redis needs after an upgrade to the same manifests; `None` if that is [`Self::needed`].
+    /// It is empty if a chart refuses: the event `upgrade` reports why.
+    pub(crate) async fn upgraded(&self) -> Option<ManifestSet> {
+        let set = self.upgraded_over(self.manifests().await.ok()?.as_ref()).await.transpose()?.unwrap_or_default();
+        Some(set.relevant(&Roles::of(&set)).set)
+    }
+
+    /// The whole set as an upgrade over `old` applies it; `None` if that is [`Self::manifests`].
+    pub(crate) async fn upgraded_over(&self, old: &ManifestSet) -> Result<Option<ManifestSet>, String> {
+        let (Ok(set), Ok((needed, _)), Some(releases)) = (self.manifests().await, self.needed().await, self.releases()) else {
+            return Ok(None);
+        };
+        let applications = self.applications().await;
+        let keys: BTreeSet<_> = needed.objects.iter().map(Object::key).chain(applications.client_objects(&set)).collect();
+        Box::pin(releases.upgraded(&set, old, |object| keys.contains(&object.key()))).await
+    }
+
+    /// What Redis needs of the manifests that run before an upgrade; `None` if none were named.
+    pub(crate) async fn old(&self) -> Option<Rendered> {
+        Some(self.old_as_written().await?.map(|set| Arc::new(set.relevant(&Roles::of(&set)).set)))
+    }
+
+    pub(crate) async fn old_as_written(&self) -> Option<Result<ManifestSet, Arc<ManifestError>>> {
+        let OldManifests { path, is_supplied } = self.old.as_ref()?;
+        let whole = async {
+            let mut set = self.render(path).await?.as_ref().clone();
+            for path in self.with.iter().filter(|_| !is_supplied) {
+                let with = self.render(path).await?;
+                set.objects.retain(|object| with.get(&object.key()).is_none());
+                set.objects.extend(with.objects.iter().cloned());
+            }
+            Ok(set)
+        };
+        Some(whole.await)
+    }
+
+    /// Whether the set that is applied was made from a Docker Compose file.
+    pub async fn is_of_compose(&self) -> bool {
+        self.manifests().await.is_ok_and(|set| set.objects.iter().any(Object::is_of_compose))
+    }
+
+    /// The Redis of the set that is applied, in its order, each by a name of its own; none where the set cannot be read.
+    pub async fn redis(&self) -> Vec<String> {
+        let Ok((set, _)) = self.needed().await else { return Vec::new() };
+        let all: Vec<ContainerId> = Roles::of(&set).redis.into_iter().map(|redis| redis.server.id).collect();
+        let several = |id: &ContainerId| all.iter().filter(|other| other.workload == id.workload).count() > 1;
+        all.iter().map(|id| if several(id) { format!("{}, container {}", id.workload, id.name) } else { id.workload.to_string() }).collect()
+    }
+
+    /// How many pods have Redis or a Sentinel, at least one: so much of a machine a scenario takes that deploys it.
+    pub async fn weight(&self) -> usize {
+        *self.weight.get_or_init(|| self.weigh()).await
+    }
+
+    async fn weigh(&self) -> usize {
+        let Ok((set, _)) = self.needed().await else { return 1 };
+        let roles = Roles::of(&set);
+        // Several may be in the same pod.
+        let pods: BTreeMap<_, _> = roles.servers().map(|server| (&server.id.workload, server.replicas)).collect();
+        let all: u64 = pods.into_values().map(|replicas| replicas.unwrap_or(1)).sum();
+        usize::try_from(all).unwrap_or(usize::MAX).max(1)
+    }
+
+    /// The overlay of that name, if the tree has one.
+    pub async fn variant(&self, name: &str) -> Variant {
+        let overlay = self.system.tree.join("overlays").join(name);
+        if overlay.is_dir() {
+            let rendered = async { self.supply(self.render_overlay(&overlay).await?).await }.await;
+            return Variant::Overlay(overlay, rendered);
+        }
+        let compose = if name == "compose" { self.compose_project().await } else { None };
+        compose.unwrap_or(Variant::Derived)
+    }
+
+    /// An overlay on manifests that were repaired gets the same repairs, and no other.
+    async fn render_overlay(&self, path: &Path) -> Rendered {
+        let rendered = self.render(path).await;
+        if rendered.is_ok() || self.build_repairs().is_empty() {
+            return rendered;
+        }
+        let is_reported = |repair: &BuildRepair| self.build_repairs().iter().any(|known| known.place == repair.place);
+        let loaded = Box::pin(async { Candidate::named(path).load().await.repaired(OnBuildError::RepairCopy).await }).await.loaded;
+        if loaded.as_ref().is_ok_and(|(_, releases)| releases.repaired.iter().all(is_reported)) {
+            self.take(path, loaded).await;
+        }
+        self.render(path).await
+    }
+
+    /// What was changed in a copy of the manifests to make them build.
+    pub(crate) fn build_repairs(&self) -> &[BuildRepair] {
+        self.releases().map_or(&[], |releases| &releases.repaired)
+    }
+
+    /// The Compose file beside the manifests. Services that it builds run the images of the manifests.
+    async fn compose_project(&self) -> Option<Variant> {
+        let folder =
+            neighbourhood(&self.system.tree).into_iter().find(|folder| folder.is_dir() && !compose::files_of(folder).is_empty())?;
+        let set = self.manifests().await.unwrap_or_default();
+        let mut images = BTreeMap::new();
+        for container in set.workloads().flat_map(|workload| workload.containers()) {
+            images.extend(container.ports().into_iter().filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))));
+        }
+        let project = compose::load(&compose::files_of(&folder), &images).transpose()?;
+        Some(Variant::Overlay(folder, project.map(|(set, _)| Arc::new(set)).map_err(Arc::new)))
+    }
+
+    /// What became of the releases of the system's manifests, once they are rendered.
+    pub(crate) fn releases(&self) -> Option<&Releases> {
+        self.releases.get().map(Arc::as_ref)
+    }
+
+    /// What may be a Redis and cannot run.
+    pub(crate) fn untested(&self) -> &[Untested] {
+        self.untested.as_ref().or(self.releases().map(|releases| &releases.untested)).map_or(&[], Vec::as_slice)
+    }
+
+    /// A set given by its path.
+    pub async fn render(&self, path: &Path) -> Rendered {
+        // Held while rendering: scenarios that want the same set wait for the one that renders it.
+        let mut rendered = self.rendered.lock().await;
+        if let Some(known) = rendered.get(path) {
+            return known.clone();
+        }
+        let set = self.keep_releases(path, Box::pin(ManifestSet::load_with_releases(path)).await);
+        rendered.insert(path.to_path_buf(), set.clone());
+        set
+    }
+
+    /// Takes what the inventory has loaded for a path.
+    pub(crate) async fn take(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) {
+        self.rendered.lock().await.insert(path.to_owned(), self.keep_releases(path, loaded));
+    }
+
+    fn keep_releases(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) -> Rendered {
+        let (set, releases) = loaded.map_err(Arc::new)?;
+        if path == self.system.manifests {
+            self.releases.get_or_init(|| Arc::new(releases));
+        }
+        Ok(Arc::new(set))
+    }
+}

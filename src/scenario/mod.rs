@@ -1,0 +1,9 @@
+//! Runs scenarios: selects them, gives each an environment, and carries out their steps.
+
+pub(crate) mod case;
+pub(crate) mod monitoring;
+pub(crate) mod problem;
+pub(crate) mod run;
+pub(crate) mod runbook;
+pub(crate) mod selection;
+pub(crate) mod steps;

@@ -1,0 +1,405 @@
+//! Runs cases: a scenario of a system, perhaps under a mutant, each in a world of its own; it judges only whether a mutant was noticed.
+//!
+//! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a scenario (`docs/decisions/0003-own-executor.md`).
+
+mod answer;
+mod blocking;
+mod keeping;
+mod side_checks;
+mod trial;
+
+pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
+use crate::{
+    base::wait::{Waiting, pause, watched},
+    report::{Event, evidence::Store},
+    scenario::{
+        case::order,
+        steps::{Circumstance, Failure, World, fix_of_step, nearest, within_scenario},
+    },
+    survival::traffic::Progress,
+    verdict::{Outcome, ScenarioResult, StepResult, finding::Finding},
+};
+use cucumber::{World as _, gherkin::StepType, step::Collection};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+pub use keeping::{Keeping, Kept};
+pub(crate) use side_checks::mark_untried;
+use std::{
+    any::Any,
+    collections::VecDeque,
+    convert::Infallible,
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::{mpsc::UnboundedSender, watch};
+use tokio_util::sync::CancellationToken;
+pub use trial::{NOTHING_TO_CHANGE, Trial};
+
+/// The shortest time between two reports of what clients wrote.
+const OFTEN: Duration = Duration::from_millis(100);
+/// How long an interrupted scenario may collect its evidence.
+const LAST_EVIDENCE: Duration = Duration::from_millis(500);
+
+/// Takes the index of a case and its result.
+pub(crate) type OnResult<'a> = &'a mut dyn FnMut(usize, &ScenarioResult);
+
+/// How cases are run.
+pub struct Runner {
+    /// Where.
+    pub provider: Arc<dyn Provider>,
+    /// Another scenario begins while the others have fewer pods with Redis or Sentinels.
+    pub jobs: usize,
+    /// Where evidence goes, and the run's clock.
+    pub store: Store,
+    /// What stays up afterwards.
+    pub keeping: Keeping,
+    /// Receives the progress events.
+    pub events: UnboundedSender<Event>,
+    /// Ends the run early.
+    pub cancel: CancellationToken,
+    /// How long everything goes on undisturbed before something is broken, for those who watch.
+    pub calm: Duration,
+}
+
+/// One run of a case. A case runs again at most once without an exporter that crashes, and once after a stall.
+#[derive(Clone)]
+struct Attempt {
+    index: usize,
+    number: u32,
+    /// Why an earlier attempt gave no verdict.
+    stalled: Option<String>,
+}
+
+impl Runner {
+    /// Runs all cases, those first that keep others waiting, and gives their results in the order of the cases.
+    ///
+    /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
+    pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
+        self.run_reporting(cases, &mut |_, _| {}).await
+    }
+
+    /// The same, and passes each result to `finished` as it comes.
+    pub(crate) async fn run_reporting(&self, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
+        let mut results = Vec::with_capacity(cases.len());
+        let mut open: Vec<Attempt> = (0..cases.len()).map(|index| Attempt { index, number: 1, stalled: None }).collect();
+        while !open.is_empty() {
+            let attempts = std::mem::take(&mut open);
+            for (result, attempt) in self.round(cases, &attempts, finished).await.into_iter().zip(attempts) {
+                match result {
+                    Ok(result) => results.push((attempt.index, result)),
+                    Err(next) => open.push(next),
+                }
+            }
+        }
+        results.sort_by_key(|(index, _)| *index);
+        let mut results: Vec<ScenarioResult> = results.into_iter().map(|(_, result)| result).collect();
+        blocking::mark(cases, &mut results);
+        cases.iter().zip(&mut results).for_each(|(case, result)| answer::withdraw_if_blocked(case, result));
+        results
+    }
+
+    /// Runs these attempts. Each gives a result, or the attempt for the next round.
+    async fn round(&self, cases: &[Case], attempts: &[Attempt], finished: OnResult<'_>) -> Vec<Result<ScenarioResult, Attempt>> {
+        let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
+        // The load of the first round may have caused the stall.
+        let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
+        let steps = World::collection();
+        let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
+        let mut waiting = VecDeque::from(order(cases).await);
+        let mut running = FuturesUnordered::new();
+        let mut results = vec![None; cases.len()];
+        let mut weight = 0;
+        loop {
+            while weight < jobs
+                && !self.cancel.is_cancelled()
+                && let Some((index, own)) = waiting.pop_front()
+            {
+                // Who wants one at a time gets one at a time, whatever it takes.
+                let own = if self.jobs == 1 { 1 } else { own };
+                weight += own;
+                let (steps, places) = (&steps, &places);
+                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], steps, places).await) });
+            }
+            let Some((index, own, result)) = running.next().await else { break };
+            weight -= own;
+            if let Ok(result) = &result {
+                finished(attempts[index].index, result);
+            }
+            results[index] = Some(result);
+        }
+        let mut all = Vec::with_capacity(cases.len());
+        for (result, case) in results.into_iter().zip(cases) {
+            all.push(match result {
+                Some(result) => result,
+                None => {
+                    let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
+                    Ok(self.result(case, left_alone(&places, case, outcome).await, Instant::now()))
+                }
+            });
+        }
+        all
+    }
+
+    async fn case(
+        &self,
+        attempt: &Attempt,
+        case: &Case,
+        steps: &Collection<World>,
+        places: &Arc<Places>,
+    ) -> Result<ScenarioResult, Attempt> {
+        let (index, began) = (attempt.index, Instant::now());
+        self.emit(Event::ScenarioStarted { index });
+        let evidence = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
+            Ok(evidence) => evidence,
+            Err(error) => {
+                let message = format!("{:#}", anyhow::Error::from(error));
+                let outcome = Outcome::Broken { step: String::new(), message };
+                let result = self.result(case, left_alone(places, case, outcome).await, began);
+                self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+                return Ok(result);
+            }
+        };
+        let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
+        let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let (outcome, failure) = world.discard_if_limited().await.map_or((outcome, failure), |limit| (limit.at(String::new()), None));
+        let is_due_to = |circumstance| failure.as_ref().is_some_and(|failure| failure.is_due_to(circumstance));
+        let old_do_not_run = is_due_to(Circumstance::OldManifestsDoNotRun);
+        let stalled = match &outcome {
+            Outcome::Broken { message, .. } if attempt.stalled.is_none() && is_due_to(Circumstance::Stall) => Some(message.clone()),
+            _ => None,
+        };
+        let again = stalled.is_some() || failure.is_some() && world.has_crashing_exporter().await && attempt.number == 1;
+        tokio::select! {
+            () = world.gather() => {}
+            () = self.cancel.cancelled().then(|()| pause(LAST_EVIDENCE)) => {}
+        }
+        let again = again && !self.cancel.is_cancelled();
+        let interrupted = self.keeping.interrupted().filter(|_| self.cancel.is_cancelled());
+        let stays = !again && self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
+        let outcome = if stays || interrupted.is_some() { outcome } else { world.leave(outcome).await };
+        let outcome = match outcome {
+            Outcome::Passed | Outcome::Failed { .. } if case.mutant.is_some() && !world.mutated() => {
+                Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() }
+            }
+            outcome => outcome,
+        };
+        let advice = failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
+        let mut result = self.result(case, outcome, began);
+        (result.steps, result.retried) = (begun, attempt.stalled.clone());
+        if let Some(failure) = failure {
+            result.manifests = failure.places().to_vec();
+            result.cause = failure.cause().cloned();
+            result.findings = failure.findings().iter().map(|finding| Finding { events: Vec::new(), ..finding.clone() }).collect();
+            if failure.is_blocked() {
+                result.block();
+            }
+        } else if let Some(crash) = world.bypassed_crash().filter(|_| result.outcome == Outcome::Passed) {
+            (result.manifests, result.cause) = (crash.places, Some(crash.cause));
+        }
+        blocking::mark(std::slice::from_ref(case), std::slice::from_mut(&mut result));
+        result.evidence = Some(evidence.folder().to_path_buf());
+        result.notes = world.notes();
+        result.findings.extend(world.warnings());
+        result.fixtures = world.fixtures();
+        result.history = world.history().map(Box::new);
+        result.survival = world.survival(&result).map(Box::new);
+        if let Some(survival) = &mut result.survival {
+            survival.details.old_do_not_run = old_do_not_run;
+        }
+        answer::complete(case, &mut result, advice);
+        self.store.redact(&mut result);
+        if let Err(error) = evidence.finish(&result).await
+            // A proof that cannot be shown is none, but a violation stays one.
+            && !matches!(result.outcome, Outcome::Failed { .. })
+        {
+            result.outcome = Outcome::Broken { step: "writing the evidence".into(), message: format!("{:#}", anyhow::Error::from(error)) };
+        }
+        if again {
+            let why = if stalled.is_some() { "after a stall" } else { "without the exporter that crashes" };
+            self.emit(Event::StepStarted { index, text: format!("waits to run again {why}") });
+            return Err(Attempt { index, number: attempt.number + 1, stalled });
+        }
+        self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+        if stays {
+            self.keeping.keep(result.clone(), world);
+        } else if let Some(interrupted) = interrupted {
+            interrupted.borrow_mut().push(world);
+        }
+        Ok(result)
+    }
+
+    async fn steps(
+        &self,
+        index: usize,
+        case: &Case,
+        steps: &Collection<World>,
+        world: &mut World,
+    ) -> (Outcome, Vec<StepResult>, Option<Failure>) {
+        let (mut functions, mut begun) = (Vec::new(), Vec::new());
+        for step in &case.scenario.steps {
+            let text = format!("{} {}", step.keyword.trim(), step.value);
+            let message = match steps.find(step) {
+                Ok(Some((function, _, location, context))) => {
+                    let fix = location.and_then(|location| fix_of_step(location, &context.matches));
+                    functions.push((step, text, *function, context, fix));
+                    continue;
+                }
+                Ok(None) => format!("this step is undefined; did you mean `{}`? `redis-conformance steps` lists all steps", nearest(step)),
+                Err(ambiguous) => format!("this step is ambiguous: {ambiguous}"),
+            };
+            return (Outcome::Broken { step: text, message }, begun, None);
+        }
+        for (step, text, function, context, fix) in functions {
+            if step.keyword.trim() == "When" && !self.calm.is_zero() {
+                tokio::select! {
+                    () = pause(self.calm) => {}
+                    never = self.follow(index, world.clients()) => match never {},
+                }
+            }
+            self.store.redactor().learn_from_output(text.as_bytes());
+            self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
+            world.evidence().timeline("step", serde_json::json!({ "text": text }));
+            let (start, clients) = (Instant::now(), world.clients());
+            let ended = tokio::select! {
+                ended = AssertUnwindSafe(watched(self.waits_of(index), function(world, context))).catch_unwind() => ended,
+                () = self.cancel.cancelled() => {
+                    return (Outcome::Skipped { reason: format!("interrupted while: {text}") }, begun, None);
+                }
+                never = self.follow(index, clients) => match never {},
+            };
+            begun.push(StepResult { text: text.clone(), took: start.elapsed() });
+            if let Err(panic) = ended {
+                let failure =
+                    world.explained(Failure::take().unwrap_or_else(|| Failure::broken(panic_message(panic.as_ref())))).or_fixed_by(fix);
+                let warned = if blocking::is_base(step) { Err(failure) } else { world.warn_if_recommended(failure) };
+                match warned {
+                    Err(failure) => return (failure.clone().at(text), begun, Some(failure)),
+                    // The remaining steps need what this one was to set up.
+                    Ok(()) if step.ty != StepType::Then => break,
+                    Ok(()) => {}
+                }
+            }
+        }
+        (Outcome::Passed, begun, None)
+    }
+
+    fn result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
+        ScenarioResult {
+            system: case.subject.system.name.clone(),
+            feature: case.feature.clone(),
+            guarantee: case.guarantee.clone(),
+            promise: case.promise.clone(),
+            scenario: case.scenario.name.clone(),
+            place: case.scenario.place.clone(),
+            repetition: case.repetition,
+            outcome,
+            cause: None,
+            steps: Vec::new(),
+            notes: Vec::new(),
+            findings: Vec::new(),
+            manifests: Vec::new(),
+            fixtures: Vec::new(),
+            started: self.store.clock().elapsed().saturating_sub(began.elapsed()),
+            took: began.elapsed(),
+            evidence: None,
+            history: None,
+            survival: None,
+            retried: None,
+        }
+    }
+
+    /// Passes on what a step waits for; whatever the words of a wait quote, no secret of theirs is shown.
+    fn waits_of(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
+        let (events, redactor) = (self.events.clone(), self.store.redactor().clone());
+        move |waiting| {
+            let waiting = waiting.map(|waiting| Waiting { what: redactor.text(&waiting.what), ..waiting });
+            emit(&events, Event::StepWaits { index, waiting });
+        }
+    }
+
+    /// Reports the progress of clients that were writing before the step; never returns.
+    async fn follow(&self, index: usize, clients: Option<watch::Receiver<Progress>>) -> Infallible {
+        let (mut sent, mut go_on) = (None::<Instant>, true);
+        if let Some(mut clients) = clients {
+            while go_on {
+                go_on = clients.changed().await.is_ok();
+                // The first and the last news come at once.
+                if !go_on || sent.is_none_or(|sent| sent.elapsed() >= OFTEN) {
+                    sent = Some(Instant::now());
+                    let Progress { acknowledged, refused, unknown, ended } = *clients.borrow_and_update();
+                    self.emit(Event::ClientsWrote { index, acknowledged, failed: refused + unknown, ended });
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn emit(&self, event: Event) {
+        emit(&self.events, event);
+    }
+}
+
+/// The outcome of a case that was not begun, and whose place others may be using.
+async fn left_alone(places: &Places, case: &Case, outcome: Outcome) -> Outcome {
+    if let Err(error) = places.give_back(case, None).await {
+        tracing::warn!(%error, scenario = case.slug(), "a place stays up");
+    }
+    outcome
+}
+
+fn emit(events: &UnboundedSender<Event>, event: Event) {
+    // The listener ends before us only when its output is gone, which ends the run by other means.
+    if events.send(event).is_err() {
+        tracing::debug!("nobody listens to events any more");
+    }
+}
+
+/// The words of a panic.
+fn panic_message(panic: &(dyn Any + Send)) -> String {
+    panic
+        .downcast_ref::<String>()
+        .cloned()
+        .or_else(|| panic.downcast_ref::<&str>().map(|words| (*words).to_owned()))
+        .unwrap_or_else(|| "a panic without words".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        report::evidence::Clock,
+        targets::{Target, TargetError},
+    };
+    use async_trait::async_trait;
+    use tokio::{sync::mpsc::unbounded_channel, time};
+
+    struct Nowhere;
+
+    #[async_trait]
+    impl Provider for Nowhere {
+        async fn start(&self, name: &str, _alone: bool) -> Result<Arc<dyn Target>, TargetError> {
+            Err(TargetError::Missing(name.into()))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_of_a_step_become_events_without_secrets() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let (events, mut received) = unbounded_channel();
+        let store = Store::open(folder.path(), "r", Clock::start()).expect("opens");
+        store.redactor().secret(b"hunter22");
+        let cancel = CancellationToken::new();
+        let runner =
+            Runner { provider: Arc::new(Nowhere), jobs: 1, store, keeping: Keeping::default(), events, cancel, calm: Duration::ZERO };
+        let began = time::Instant::now().into_std();
+        let step = crate::base::wait::at_most(Duration::from_secs(9), "the answer to AUTH hunter22", std::future::pending::<()>());
+        watched(runner.waits_of(3), step).await;
+        let sent: Vec<(usize, Option<Waiting>)> = std::iter::from_fn(|| match received.try_recv() {
+            Ok(Event::StepWaits { index, waiting }) => Some((index, waiting)),
+            _ => None,
+        })
+        .collect();
+        let waiting = Waiting { what: "the answer to AUTH [redacted]".into(), until: began + Duration::from_secs(9) };
+        assert_eq!(sent, [(3, Some(waiting)), (3, None)]);
+    }
+}

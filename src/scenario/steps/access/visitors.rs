@@ -1,0 +1,208 @@
+//! Steps about network policies, tested from pods with the labels of other workloads.
+
+use crate::{
+    manifest::Place,
+    scenario::steps::{
+        Failure, Step, World,
+        manifests::pods::lone_pod,
+        phrase::rows,
+        stage::{Stage, obstacles::missing_image},
+    },
+    survival::{
+        fault::Canary,
+        run::ping_from,
+        traffic::{Answer, Client, Endpoint, Limits, was_not_sent},
+    },
+    targets::{
+        Capability, ContainerRef,
+        image::{CLIENT_IMAGE, GREETER, GREETER_PORT},
+    },
+};
+use cucumber::{gherkin, then};
+use futures::future::try_join_all;
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    fmt,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// What a policy forbids gets no answer at all: a connection that is not there by then is not let through.
+const ASKED: Limits = Limits { connect_ms: 1500, answer_ms: 1500 };
+/// As long as a network plugin may take to know a new pod.
+const LEARNED: Duration = Duration::from_secs(20);
+/// Any user but root.
+const NOBODY: u32 = 65534;
+
+/// A client pod with the labels of another workload.
+struct Visitor {
+    client: Client,
+    container: ContainerRef,
+    address: String,
+}
+
+/// A pod as network policies see it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Peer {
+    pub(super) namespace: String,
+    pub(super) labels: BTreeMap<String, String>,
+}
+
+impl Peer {
+    pub(super) fn new(namespace: &str, name: &str, value: &str) -> Self {
+        Self { namespace: namespace.into(), labels: [(name.into(), value.into())].into() }
+    }
+
+    /// From a label as features write it: `app: catalog-api`.
+    fn parse(namespace: &str, label: &str) -> Step<Self> {
+        let (name, value) = label.split_once(": ").ok_or_else(|| Failure::broken(format!("{label:?} is no label")))?;
+        Ok(Self::new(namespace, name, value))
+    }
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let labels: Vec<String> = self.labels.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+        write!(f, "a pod of {} with the label {}", self.namespace, labels.join(", "))
+    }
+}
+
+/// A connection to each Redis pod, and whether it must come through.
+pub(super) struct Connection {
+    pub(super) from: Peer,
+    pub(super) port: u16,
+    pub(super) allowed: bool,
+}
+
+impl Stage {
+    /// Starts such a pod. It also answers connections.
+    async fn visitor(&mut self, peer: &Peer) -> Step<Visitor> {
+        let (target, namespace) = (self.target().await?, peer.namespace.as_str());
+        let pod = format!("visitor-{:x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(peer));
+        let container = ContainerRef { namespace: namespace.into(), pod: pod.clone(), container: "visitor".into() };
+        let greeter = json!({
+            "name": "visitor", "image": CLIENT_IMAGE, "args": [GREETER],
+            "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
+        });
+        let pod = lone_pod(namespace, &pod, &json!(peer.labels), NOBODY, greeter);
+        let mut objects = self.namespaces_in_no_file(std::slice::from_ref(&pod)).await?;
+        if let [made] = &mut objects[..] {
+            // Policies from before Kubernetes labelled namespaces select them by this label.
+            made.json["metadata"]["labels"] = json!({ "name": namespace });
+            // A policy may speak of the namespace, which on a cluster has another name from now on.
+            target.apply(&objects).await?;
+            objects = self.set()?.of_kind("NetworkPolicy").cloned().collect();
+        }
+        let key = pod.key();
+        objects.push(pod);
+        target.apply(&objects).await?;
+        let address = self.address_of(&key).await?;
+        Ok(Visitor { client: Client::within(Arc::clone(&target), &container).await?, container, address })
+    }
+}
+
+/// The reply, or why no connection opened. An error reply counts as reached.
+async fn reaches(client: &Client, host: &str, port: u16) -> Step<Result<String, String>> {
+    let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
+    Ok(match &reply.answer {
+        Answer::Refused(why) if was_not_sent(why) => Err(why.clone()),
+        _ => Ok(reply.to_string()),
+    })
+}
+
+/// Connects from pods with other labels. Needs a table: `namespace`, `label`, `port`, `comes through` (`yes` or `no`).
+/// Fix: Give each peer an `ingress` rule of its own in the network policy, with only the ports that it needs.
+#[then("new connections reach each Redis pod as listed")]
+async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
+    let mut rows = rows(step)?;
+    let header = rows.remove(0);
+    if header[..] != ["namespace", "label", "port", "comes through"] {
+        return Err(Failure::broken(format!("the table has the columns {}", header.join(", "))));
+    }
+    let connection = |row: &Vec<String>| {
+        let [namespace, label, port, allowed] = &row[..] else { return Err(Failure::broken("a row has four cells")) };
+        let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
+        Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
+    };
+    world.try_connections(rows.iter().map(connection).collect::<Step<_>>()?).await
+}
+
+impl World {
+    pub(super) async fn try_connections(&mut self, connections: Vec<Connection>) -> Step {
+        self.stage.target().await?.capability(Capability::NetworkPolicies).await?;
+        let (members, place) = (self.every_redis().await?, self.stage.place_of_policy("/spec/ingress"));
+        let workload = self.stage.redis()?.workload;
+        let mut unasked = None;
+        let mut asked = Vec::new();
+        for connection in connections {
+            // A port without a listener says nothing about the policy.
+            match self.stage.left_out_at(&workload, connection.port)? {
+                Some(without) => unasked = Some(without),
+                None => asked.push(connection),
+            }
+        }
+        // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
+        let (may, may_not): (Vec<_>, Vec<_>) = asked.into_iter().partition(|connection| connection.allowed);
+        let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
+        for Connection { from, .. } in may_not.iter().chain(&may) {
+            if let Entry::Vacant(free) = visitors.entry(from) {
+                let visitor = self.stage.visitor(from).await?;
+                free.insert(visitor);
+            }
+        }
+        for Connection { from, port, allowed } in may.iter().chain(&may_not) {
+            let visitor = &visitors[from];
+            let found = try_join_all(members.iter().map(|member| async move {
+                let mut found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
+                // Rules may learn of a new pod late; who is let in at last is let in.
+                let until = Instant::now() + LEARNED;
+                while *allowed && found.is_err() && Instant::now() < until {
+                    found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
+                }
+                Ok::<_, Failure>(found)
+            }));
+            for (member, found) in members.iter().zip(found.await?) {
+                let problem = match found {
+                    Ok(reply) if !allowed => format!("{from} reaches port {port} of {} ({reply})", member.name),
+                    Err(why) if *allowed => format!("{from} does not reach port {port} of {} ({why})", member.name),
+                    _ => continue,
+                };
+                return Err(Failure::violated(problem).pointing_to(place));
+            }
+        }
+        unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
+    }
+}
+
+/// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep Redis from connecting to it.
+/// Fix: Add `Egress` to the network policy, with rules only for DNS and the Redis pods.
+#[then(expr = "no Redis pod reaches one of {string} with the label {string}")]
+async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
+    let peer = Peer::parse(&namespace, &label)?;
+    let visitor = world.stage.visitor(&peer).await?;
+    let (target, members, place) = (world.stage.target().await?, world.every_redis().await?, world.stage.place_of_policy("/spec/egress"));
+    // Somebody must reach it, or silence would prove nothing.
+    let client = world.client().await?;
+    if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT).await? {
+        return Err(Failure::broken(format!("{} answers no connection: {why}", visitor.container.pod)));
+    }
+    let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
+    for (member, other) in members.iter().zip(members.iter().cycle().skip(1)) {
+        if let Canary::Lost(why) = ping_from(target.as_ref(), &member.container, &other.endpoint).await? {
+            return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
+        }
+        if let Canary::Heard(reply) = ping_from(target.as_ref(), &member.container, &greeter).await? {
+            return Err(Failure::violated(format!("{} reaches {peer} ({reply})", member.name)).pointing_to(place));
+        }
+    }
+    Ok(())
+}
+
+impl Stage {
+    /// The location of a field of Redis' policy, or of its workload if it has no policy.
+    fn place_of_policy(&self, field: &str) -> Option<Place> {
+        self.place_around(|redis| redis.role.policies.clone(), field)
+    }
+}

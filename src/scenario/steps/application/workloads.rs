@@ -1,0 +1,95 @@
+//! Starts and restarts any workload, with proof that its processes are new.
+
+use crate::{
+    manifest::Workload,
+    scenario::steps::{
+        Step, World,
+        stage::{
+            live::{container_in, is_terminating, pods_of, restarts},
+            names,
+        },
+    },
+    survival::fault::{Deletion, delete_pod, kill_container},
+    targets::{ContainerRef, Kill, status::ContainerStatus},
+};
+use cucumber::{given, then, when};
+use futures::future::try_join_all;
+use serde_json::{Value, json};
+
+/// Waits until all pods of this Deployment, StatefulSet, DaemonSet or Pod are ready.
+#[given(expr = "the workload {string} is ready")]
+#[then(expr = "the workload {string} is ready")]
+async fn the_workload_is_ready(world: &mut World, name: String) -> Step {
+    let set = world.stage.set()?;
+    let (workload, _) = names::workload(&set, &name)?;
+    start(world, &workload).await?;
+    world.stage.ready_pods(&workload.object.key(), |_| Ok(true)).await.map(drop)
+}
+
+/// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones are ready.
+#[when(expr = "the workload {string} is restarted")]
+async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
+    let set = world.stage.set()?;
+    let (workload, _) = names::workload(&set, &name)?;
+    let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
+    world.a_fault_begins(&format!("{name} is restarted"));
+    try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder))).await?;
+    if workload.object.kind() == "Pod" {
+        target.apply(std::slice::from_ref(workload.object)).await?;
+    }
+    replaced(world, &workload, &old, |_, _| false).await
+}
+
+/// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and is ready.
+#[when(expr = "the workload {string} is killed")]
+async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
+    let set = world.stage.set()?;
+    let (workload, container) = names::workload(&set, &name)?;
+    let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
+    let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
+    world.a_fault_begins(&format!("{name} is killed"));
+    try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
+    replaced(world, &workload, &old, |before, now| restarts(now, container) > restarts(before, container)).await
+}
+
+/// The first time that a step names a workload: scales it up if it has no replicas, and waits until it is ready.
+pub(super) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
+    let key = workload.object.key();
+    if !world.applications.started.insert(key.clone()) {
+        return Ok(());
+    }
+    world.stage.has_a_program(&key, &key.name)?;
+    let target = world.stage.target().await?;
+    if target.get(&key).await?.is_some_and(|live| live["spec"]["replicas"] == 0) {
+        let (mut scaled, replicas) = (workload.object.clone(), workload.replicas().unwrap_or(1).max(1));
+        scaled.json["spec"]["replicas"] = json!(replicas);
+        target.apply(&[scaled]).await?;
+        world.stage.note(format!("{key} was scaled from 0 to {replicas}"));
+    }
+    world.stage.ready_pods(&key, |_| Ok(true)).await.map(drop)
+}
+
+/// The pods of a workload, at least one. They need not be ready any more: Redis may be down on purpose.
+pub(super) async fn running(world: &mut World, workload: &Workload<'_>) -> Step<Vec<Value>> {
+    start(world, workload).await?;
+    let key = workload.object.key();
+    let mut pods = pods_of(world.stage.target().await?.as_ref(), &key).await?;
+    pods.retain(|pod| !is_terminating(pod) && pod["status"]["phase"] == "Running");
+    if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
+}
+
+/// Waits until each pod is new or has restarted, and records the proof.
+async fn replaced(world: &mut World, workload: &Workload<'_>, old: &[Value], has_restarted: impl Fn(&Value, &Value) -> bool) -> Step {
+    let is_new = |now: &Value| old.iter().all(|before| before["metadata"]["uid"] != now["metadata"]["uid"] || has_restarted(before, now));
+    let key = workload.object.key();
+    let new = world.stage.ready_pods(&key, |pod| Ok(is_new(pod))).await?;
+    let proof = |pods: &[Value]| -> Value {
+        pods.iter().map(|pod| json!({"uid": pod["metadata"]["uid"], "containers": Vec::from_iter(ContainerStatus::lasting(pod))})).collect()
+    };
+    world.evidence().timeline("restart", json!({"workload": key.to_string(), "before": proof(old), "after": proof(&new)}));
+    // Without a probe, Redis is ready before it has loaded its data.
+    if world.stage.redis().is_ok_and(|redis| redis.workload == key) {
+        world.redis_becomes_ready(None).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,329 @@
+//! Steps about data: what clients write, and what is left of it.
+
+use crate::{
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World, faults::RECONNECT, stage::admission::admit_clients, survival::unless_stalled, words},
+    survival::{
+        observation::Settling,
+        run,
+        run::Run,
+        traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
+        view::ProblemKind,
+    },
+    targets::Target,
+};
+use cucumber::{given, then, when};
+use serde_json::Value;
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tempfile::TempPath;
+
+/// What steps leave for later ones.
+#[derive(Debug, Default)]
+pub(super) struct Data {
+    pub(super) client: Option<Arc<Client>>,
+    /// An address that an earlier step named.
+    pub(super) address: Option<String>,
+    /// The eviction that an earlier step began.
+    pub(super) pressure: Option<crate::scenario::steps::redis::memory::Pressure>,
+    /// Files that go with the scenario.
+    pub(super) passing: Vec<TempPath>,
+    /// When the last step that writes had its first writes acknowledged.
+    written_at: Option<Instant>,
+    /// When an isolated master began to refuse writes.
+    pub(super) refusing_since: Option<Instant>,
+    /// Nodes that take no pods for a time.
+    pub(super) cordoned: Vec<String>,
+    /// The claims that Redis had.
+    pub(super) claims: BTreeSet<String>,
+    /// An attempt to make a claim larger.
+    pub(super) growth: Option<crate::scenario::steps::manifests::claims::Growth>,
+}
+
+impl Data {
+    /// Whether this is the scenario's client pod, and it still runs.
+    pub(super) fn has_client(&self, client: &Arc<Client>) -> bool {
+        self.client.as_ref().is_some_and(|known| Arc::ptr_eq(known, client) && !known.has_ended())
+    }
+
+    /// The known client, or a new one if its pod or its connection has ended.
+    pub(super) async fn client_or_new(known: Option<Arc<Client>>, target: Arc<dyn Target>, namespace: &str) -> Step<Arc<Client>> {
+        match known {
+            Some(client) if !client.has_ended() => Ok(client),
+            _ => Ok(Arc::new(Client::attach(target, namespace).await?)),
+        }
+    }
+}
+
+impl World {
+    /// The client pod of this scenario, made at the first call, which policies let through.
+    pub(crate) async fn client(&mut self) -> Step<Arc<Client>> {
+        let (namespace, target) = (self.stage.redis()?.workload.namespace, self.stage.target().await?);
+        if admit_clients(target.as_ref(), &namespace).await? {
+            self.stage.note("clients are let in by network policies of their own, beside those of the manifests");
+        }
+        let client = Data::client_or_new(self.data.client.take(), target, &namespace).await?;
+        Ok(Arc::clone(self.data.client.insert(client)))
+    }
+
+    /// What comes of one command, which is sent again as long as it meets no server: a busy cluster may not find a name for a moment.
+    pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Reply> {
+        let client = self.client().await?;
+        Until::within(self.stage.default_timeout())
+            .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
+                let reply = client.command(endpoint, words).await?;
+                Ok(if reply.connect_failed() { Look::NotYet(reply.to_string()) } else { Look::Ready(reply) })
+            })
+            .await
+    }
+
+    /// One command to Redis, which must answer; errors of Redis itself come back as an object with `error`.
+    pub(crate) async fn command(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Value> {
+        match self.reply(endpoint, words).await?.answer {
+            Answer::Value(value) => Ok(value.to_json()),
+            Answer::Refused(reason) => Err(Failure::violated(format!("{} is refused: {reason}", words.join(" ")))),
+            Answer::Unknown(reason) => Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))),
+        }
+    }
+
+    /// The same for the master, in this database.
+    pub(crate) async fn in_database(&mut self, database: u64, words: &[&str]) -> Step<Value> {
+        let endpoint = self.endpoint(database).await?;
+        self.command(&endpoint, words).await
+    }
+
+    pub(crate) async fn keys(&mut self, database: u64, pattern: &str) -> Step<Vec<String>> {
+        let keys = self.in_database(database, &["KEYS", pattern]).await?;
+        Ok(keys.as_array().into_iter().flatten().filter_map(|key| key.as_str().map(Into::into)).collect())
+    }
+
+    /// Sends `count` commands to the master, which must acknowledge all.
+    pub(crate) async fn load(&mut self, database: u64, load: Load, count: u64) -> Step {
+        let endpoint = self.endpoint(database).await?;
+        let done = self.client().await?.load(&endpoint, load).await?.acknowledged;
+        if done < count { Err(Failure::broken(format!("only {done} of {count} writes were acknowledged"))) } else { Ok(()) }
+    }
+
+    pub(crate) async fn write(&mut self, data: run::Data) -> Step {
+        let run = self.recovered_run().await?;
+        if run.has_faults() {
+            let settling = run.await_masters(None).await?;
+            self.is_settled(&run, "clients cannot write", settling).await?;
+        }
+        run.write(data, self.stage.case.event().is_some()).await?;
+        self.data.written_at = Some(Instant::now());
+        Ok(())
+    }
+
+    pub(crate) async fn keep_writing(&mut self, data: run::Data) -> Step {
+        let run = self.steady_run().await?;
+        run.keep_writing(data).await?;
+        self.data.written_at = Some(Instant::now());
+        // The run then connects to the pods, which applications do not.
+        let mut before = run.observation.borrow().before.clone();
+        before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
+        self.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
+    }
+
+    /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
+    pub(super) async fn age_writes(&self, run: &Run) -> Step {
+        let limit = |text: &str| text.strip_prefix("at most ")?.strip_suffix(" of acknowledged writes are lost")?.parse().ok();
+        let allowed = self.stage.case.scenario.steps.iter().filter_map(|step| limit(&step.value)).map(|words::Duration(time)| time).max();
+        let Some((allowed, since)) = allowed.zip(self.data.written_at) else { return Ok(()) };
+        Ok(run.pass((allowed + Duration::from_millis(500)).saturating_sub(since.elapsed())).await?)
+    }
+
+    /// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
+    fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
+        let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
+        self.faults_unix_ns()
+            .pop()
+            .filter(follows)
+            .ok_or_else(|| Failure::broken("no fault follows the writes; add one, such as: When Redis is killed"))
+    }
+
+    /// Stops the clients and returns their writes.
+    pub(super) async fn ledger(&mut self) -> Step<Ledger> {
+        let run = self.run().await?;
+        if run.has_own_clients() && run.write_progress().is_some() {
+            // A client that stopped while it waits for a connection would leave an outage without an end.
+            run.await_masters(Some(RECONNECT)).await?;
+            run.stop_clients().await?;
+        }
+        Some(run.ledger(run.has_own_clients())).filter(|ledger| ledger.acknowledged() > 0).ok_or_else(nothing_written)
+    }
+
+    /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the masters have.
+    pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
+        let run = self.recovered_run().await?;
+        if run.has_faults() && !run.has_lasting_fault() {
+            // A master that returns may still wipe the data.
+            run.await_recovery().await?;
+        } else {
+            run.await_masters(None).await?;
+        }
+        self.read_back(&run).await
+    }
+
+    /// Stops the clients and compares the writes with what the masters have at this moment.
+    pub(super) async fn read_back(&mut self, run: &Run) -> Step<(Ledger, Comparison)> {
+        let (mut comparison, in_flight) = run.read_back().await?;
+        let view = run.view();
+        let after = run.observation.borrow_mut().after.get_or_insert_with(|| Settling { view, ..Settling::default() }).clone();
+        if run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none()) {
+            return Err(self.unhealthy(run, &format!("no master answers ({})", after.view), after).await);
+        }
+        // The clients of an event count only for the steps about events.
+        if run.has_own_clients() {
+            comparison.add(&in_flight);
+        }
+        if comparison.acknowledged == 0 {
+            return Err(nothing_written());
+        }
+        let ledger = run.ledger(run.has_own_clients());
+        self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
+        self.note_outage(run, &comparison);
+        self.engine.compared = Some(comparison.clone());
+        Ok((ledger, comparison))
+    }
+
+    /// Stops the clients. Fails if they could not write for longer than this after any fault.
+    pub(super) async fn outage_is_within(&mut self, limit: Duration) -> Step {
+        let (ledger, run) = (self.ledger().await?, self.run().await?);
+        let (faults, first) = (self.faults_unix_ns(), ledger.writes.first().map(|write| write.sent_unix_ns));
+        let wrote_during = |fault: &u64| first < Some(*fault) && ledger.writes.iter().any(|write| write.answered_unix_ns > *fault);
+        if !run.has_own_clients() || !faults.last().is_some_and(wrote_during) {
+            return Err(Failure::broken("this step needs a fault after: Given clients keep writing keys"));
+        }
+        let (time, has_ended) = self.longest_outage(&run).map_or((Duration::ZERO, true), |outage| (outage.span.time(), outage.recovered));
+        let seen = format!("clients could not write for {:.2} s", time.as_secs_f64());
+        if !has_ended {
+            let reason = ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
+            return Err(unless_stalled(&run, Failure::violated(format!("{seen}, and writes never came through again{reason}"))));
+        }
+        if time > limit {
+            return Err(unless_stalled(&run, Failure::violated(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64()))));
+        }
+        self.stage.note(seen);
+        Ok(())
+    }
+}
+
+fn nothing_written() -> Failure {
+    Failure::broken("no write was acknowledged, so nothing was tested; add: Given clients have written keys")
+}
+
+/// Makes 300 writes to each master and records them. Streams get a consumer group and pending entries.
+#[given(expr = "clients have written {data}")]
+async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
+    if world.engine.impossible.is_some() { Ok(()) } else { world.write(data.0).await }
+}
+
+/// Makes 200 writes per second until a step reads them back. The clients connect by the Service, the Sentinels or the cluster.
+#[given(expr = "clients keep writing {data}")]
+async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
+    world.keep_writing(data.0).await
+}
+
+/// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as lost. `all` documents a known loss.
+#[then(expr = "{amount} acknowledged writes are lost")]
+async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
+    let (ledger, comparison) = world.comparison().await?;
+    let fault = world.fault_after_writes(&ledger)?;
+    if all.0 { all_are_lost(world, &ledger, &comparison, fault) } else { none_is_lost(world, &comparison).await }
+}
+
+pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
+    if !comparison.is_whole() {
+        let run = world.run().await?;
+        return Err(world.lost(&run, comparison.to_string()).await);
+    }
+    world.stage.note(comparison.to_string());
+    Ok(())
+}
+
+/// Only the writes from before `fault` count.
+pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comparison, fault: u64) -> Step {
+    let written = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault).count();
+    let kept = written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
+    if kept > 0 {
+        return Err(Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
+            .pointing_to(world.stage.place_of_data())
+            .unsafely_fixed_by("Correct the document, or keep the data on no persistent volume and turn snapshots off."));
+    }
+    world.stage.note(comparison.to_string());
+    Ok(())
+}
+
+/// Each fault may lose the writes of this time, as replication and `appendfsync everysec` do. Faults wait until there are older writes.
+/// Fix: Lower `min-replicas-max-lag` with `min-replicas-to-write 1`, or on a single Redis set `appendfsync always`.
+#[then(expr = "at most {duration} of acknowledged writes are lost")]
+async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
+    let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
+    world.fault_after_writes(&ledger)?;
+    let (earlier, lost_ms) = run.observation.borrow().loss();
+    if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
+        world.stage.note(comparison.to_string());
+        return Ok(());
+    }
+    let what = if earlier > 0 { "writes from before the fault".to_owned() } else { format!("{lost_ms} ms of writes") };
+    Err(world.lost(&run, format!("{what} are lost: {comparison}")).await)
+}
+
+/// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
+/// Fix: Shorten the delays of the probes and `down-after-milliseconds`. A single Redis needs a replica that takes over.
+#[then(expr = "the outage lasts at most {duration}")]
+async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
+    let run = world.run().await?;
+    if run.write_progress().is_some() {
+        let settling = run.await_masters(Some(limit.0.max(RECONNECT))).await?;
+        world.is_settled(&run, "the outage has not ended", settling).await?;
+    }
+    world.outage_is_within(limit.0).await
+}
+
+/// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
+/// Fix: Run one Redis, behind a Service that selects only its pod.
+#[then("clients were without Redis until the new pod was ready")]
+async fn clients_were_without_redis(world: &mut World) -> Step {
+    let ledger = world.ledger().await?;
+    // Redis may start within the time between two writes.
+    if ledger.outage().is_none() && ledger.servers() <= 1 {
+        return Err(Failure::violated("no client missed Redis at all while its pod was away"));
+    }
+    world.outage_is_within(Duration::MAX).await
+}
+
+/// Fails if clients reached more than one Redis at the same time, for example two pods behind one Service.
+/// Unsafe fix: Set `replicas: 1`, and for a Deployment the strategy `Recreate`.
+#[then("one single Redis answered at any time")]
+async fn one_single_redis_answered(world: &mut World) -> Step {
+    let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);
+    if ledger.servers() == 0 {
+        return Err(Failure::broken("no Redis reports its run id, so a restart cannot be detected"));
+    }
+    match ledger.servers_at_once().len().max(view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count()) {
+        0 | 1 => Ok(()),
+        _ => Err(Failure::violated_at(
+            world.stage.redis_object()?.place_of("/spec/replicas"),
+            format!("several Redis answered at the same time: {view}"),
+        )),
+    }
+}
+
+/// Writes this many small keys to database 0, for example enough to trigger a save rule.
+#[when(expr = "{int} keys are written")]
+async fn keys_are_written(world: &mut World, count: u64) -> Step {
+    world.load(0, Load::set("bulk:{}", 0..count, 64), count).await
+}
+
+/// Waits this long and 5 seconds more, so that a snapshot that is due at the end is complete.
+#[when(expr = "the {int} seconds of the default save rule have passed")]
+async fn the_seconds_have_passed(_world: &mut World, seconds: u64) -> Step {
+    // The guarantee is about this time. Redis checks its save rules ten times a second.
+    crate::base::wait::pause(Duration::from_secs(seconds + 5)).await;
+    Ok(())
+}

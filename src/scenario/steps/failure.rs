@@ -1,0 +1,340 @@
+//! Why a step did not pass: violated, unsupported, skipped or inconclusive.
+
+use crate::{
+    base::wait::TimedOut,
+    manifest::{ManifestError, Place},
+    targets::{Capability, TargetError, Unsupported},
+    verdict::{
+        Cause, Outcome,
+        finding::{Finding, Fix},
+    },
+};
+use std::{cell::RefCell, fmt, future::Future};
+
+/// What every step returns.
+pub type Step<T = ()> = Result<T, Failure>;
+
+/// Why a step did not hold, and where in the manifests the reason stands, as far as that is known.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    why: Why,
+    places: Vec<Place>,
+    cause: Option<Box<Cause>>,
+    findings: Box<[Finding]>,
+    fix: Option<Box<Fix>>,
+    /// The fault is not one that the guarantee is about.
+    is_blocked: bool,
+    circumstance: Option<Circumstance>,
+}
+
+/// Why a failure says nothing about the deployment under test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Circumstance {
+    /// The machine stalled, so the scenario runs once more.
+    Stall,
+    /// An upgrade has no data to keep.
+    OldManifestsDoNotRun,
+    /// The manifests cannot be built, so nothing was deployed.
+    BuildError,
+}
+
+#[derive(Clone, Debug)]
+enum Why {
+    Violated(String),
+    Unsupported(Unsupported),
+    Skipped(String),
+    Broken(String),
+}
+
+tokio::task_local! {
+    /// Cucumber keeps only the text of a step's error; the typed one travels here, one slot a scenario.
+    static SLOT: RefCell<Option<Failure>>;
+}
+
+/// Gives a scenario its slot.
+pub async fn within_scenario<F: Future>(scenario: F) -> F::Output {
+    SLOT.scope(RefCell::new(None), scenario).await
+}
+
+impl Failure {
+    /// The manifests violate the guarantee. The text says what was seen.
+    pub fn violated(seen: impl Into<String>) -> Self {
+        Self::of(Why::Violated(seen.into()))
+    }
+
+    /// The same, where the manifests' field is known that makes it so; the text ends with the place.
+    pub fn violated_at(place: Place, seen: impl fmt::Display) -> Self {
+        Self::violated(format!("{seen}, at {place}")).standing_at([place])
+    }
+
+    /// The same failure, which speaks of fields at these places; a place without a file is none.
+    #[must_use]
+    pub fn standing_at(mut self, places: impl IntoIterator<Item = Place>) -> Self {
+        for place in places {
+            if !place.file.as_os_str().is_empty() && !self.places.contains(&place) {
+                self.places.push(place);
+            }
+        }
+        self
+    }
+
+    /// The same failure with the place of the field that makes it so, in its text as well; as it was where none is known, or where its cause
+    /// is known and has a place of its own.
+    #[must_use]
+    pub fn pointing_to(mut self, place: Option<Place>) -> Self {
+        if self.cause.is_some() || !self.findings.is_empty() {
+            return self;
+        }
+        let Some(place) = place.filter(|place| !place.file.as_os_str().is_empty()) else { return self };
+        if let Why::Violated(text) = &mut self.why {
+            text.push_str(&format!(", at {place}"));
+        }
+        self.standing_at([place])
+    }
+
+    /// Where in the manifests the fields stand that it speaks of.
+    #[must_use]
+    pub fn places(&self) -> &[Place] {
+        &self.places
+    }
+
+    fn of(why: Why) -> Self {
+        Self { why, places: Vec::new(), cause: None, fix: None, findings: Box::default(), is_blocked: false, circumstance: None }
+    }
+
+    /// The same violation with the causes that the rules found. Their lines replace any other.
+    pub(super) fn with_findings(mut self, findings: Vec<Finding>) -> Self {
+        if !self.is_violation() {
+            return self;
+        }
+        let places: Vec<Place> = findings.iter().filter_map(|finding| finding.place.clone()).collect();
+        if !places.is_empty() {
+            self.places.clear();
+        }
+        Self { findings: findings.into(), ..self }.standing_at(places)
+    }
+
+    /// Names a more exact change than the doc comment of the step does.
+    pub(crate) fn fixed_by(self, change: impl Into<String>) -> Self {
+        self.or_fixed_by(Some(Fix::advice(change.into(), true)))
+    }
+
+    /// The same for a change whose rollout can lose data.
+    pub(crate) fn unsafely_fixed_by(self, change: impl Into<String>) -> Self {
+        self.or_fixed_by(Some(Fix::advice(change.into(), false)))
+    }
+
+    /// An earlier change stays. A container that does not start gets none: the step never came to its own check.
+    pub(crate) fn or_fixed_by(self, fix: Option<Fix>) -> Self {
+        Self { fix: self.fix.or(fix.filter(|_| self.cause.is_none()).map(Box::new)), ..self }
+    }
+
+    pub(super) fn fix(&self) -> Option<&Fix> {
+        self.fix.as_deref()
+    }
+
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// The same failure of a scenario that never got to its guarantee.
+    pub(super) fn blocked(self) -> Self {
+        Self { is_blocked: true, ..self }
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.is_blocked
+    }
+
+    #[must_use]
+    pub(crate) fn due_to(self, circumstance: Option<Circumstance>) -> Self {
+        Self { circumstance: circumstance.or(self.circumstance), ..self }
+    }
+
+    pub(crate) fn is_due_to(&self, circumstance: Circumstance) -> bool {
+        self.circumstance == Some(circumstance)
+    }
+
+    /// As [`Self::undecided_if`], where the reason is a stall of the machine.
+    #[must_use]
+    pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
+        let circumstance = (self.is_violation() && stall.is_some()).then_some(Circumstance::Stall);
+        self.undecided_if(stall).due_to(circumstance)
+    }
+
+    /// The manifests lack the whole workload that the guarantee is about: `no container runs Sentinel`. A missing field is a violation.
+    pub fn absent(what: impl Into<String>) -> Self {
+        let cause = Cause { text: what.into(), absent: true, ..Cause::default() };
+        Self::skipped(cause.text.clone()).caused_by(cause)
+    }
+
+    /// The same failure with its cause as data, by which a report knows those that fail for the same reason.
+    #[must_use]
+    pub fn caused_by(self, cause: Cause) -> Self {
+        Self { cause: Some(Box::new(cause)), ..self }
+    }
+
+    /// Its cause, where that is known as data.
+    #[must_use]
+    pub fn cause(&self) -> Option<&Cause> {
+        self.cause.as_deref()
+    }
+
+    /// Whether the manifests violate the guarantee.
+    #[must_use]
+    pub fn is_violation(&self) -> bool {
+        matches!(self.why, Why::Violated(_))
+    }
+
+    /// Whether the step needed a container of this image that was not started.
+    pub(super) fn lacks_program(&self, image: &str) -> bool {
+        matches!(&self.why, Why::Unsupported(Unsupported { capability: Capability::Program(lacked), .. }) if lacked == image)
+    }
+
+    /// The step is inconclusive.
+    pub fn broken(why: impl Into<String>) -> Self {
+        Self::of(Why::Broken(why.into()))
+    }
+
+    /// Skips a violation that rests on a guess.
+    #[must_use]
+    pub fn unless(self, doubt: Option<String>) -> Self {
+        self.in_doubt(doubt, Why::Skipped)
+    }
+
+    /// Makes a violation inconclusive if something else may have caused it.
+    #[must_use]
+    pub fn undecided_if(self, other: Option<String>) -> Self {
+        self.in_doubt(other, Why::Broken)
+    }
+
+    fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
+        match (&self.why, doubt) {
+            (Why::Violated(seen), Some(doubt)) => {
+                Self { why: instead(format!("{doubt}; {seen}")), cause: None, findings: Box::default(), ..self }
+            }
+            _ => self,
+        }
+    }
+
+    /// Left out on purpose.
+    pub fn skipped(reason: impl Into<String>) -> Self {
+        Self::of(Why::Skipped(reason.into()))
+    }
+
+    /// The target cannot do it.
+    pub fn unsupported(capability: Capability, reason: impl Into<String>) -> Self {
+        Self::of(Why::Unsupported(Unsupported { capability, reason: reason.into() }))
+    }
+
+    /// Takes the failure of the step that has just ended.
+    #[must_use]
+    pub fn take() -> Option<Self> {
+        SLOT.try_with(|slot| slot.borrow_mut().take()).ok().flatten()
+    }
+
+    /// Whether a step of the present scenario has just failed: the panic that cucumber makes of it is no bug.
+    #[must_use]
+    pub fn is_pending() -> bool {
+        SLOT.try_with(|slot| slot.borrow().is_some()).unwrap_or(false)
+    }
+
+    /// The outcome of a scenario that ended with this at the step.
+    #[must_use]
+    pub fn at(self, step: String) -> Outcome {
+        match self.why {
+            Why::Violated(message) => Outcome::Failed { step, message },
+            Why::Unsupported(Unsupported { capability, reason }) => Outcome::Unsupported { capability, reason },
+            Why::Skipped(reason) => Outcome::Skipped { reason },
+            Why::Broken(message) => Outcome::Broken { step, message },
+        }
+    }
+}
+
+/// Cucumber panics with this text; on its way the failure is laid into the scenario's slot.
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Outside a scenario there is no slot, and the text is all that is wanted.
+        let _outside = SLOT.try_with(|slot| *slot.borrow_mut() = Some(self.clone()));
+        match &self.why {
+            Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) => f.write_str(text),
+            Why::Unsupported(unsupported) => unsupported.fmt(f),
+        }
+    }
+}
+
+/// The whole chain of causes on one line.
+fn chain(error: impl Into<anyhow::Error>) -> String {
+    format!("{:#}", error.into())
+}
+
+impl From<TargetError> for Failure {
+    fn from(error: TargetError) -> Self {
+        match error {
+            TargetError::Unsupported(unsupported) => Self::of(Why::Unsupported(unsupported)),
+            // What an API server refuses, a team cannot deploy.
+            refused @ TargetError::Refused { .. } => Self::violated(chain(refused)),
+            other => Self::broken(chain(other)),
+        }
+    }
+}
+
+impl From<Unsupported> for Failure {
+    fn from(unsupported: Unsupported) -> Self {
+        Self::of(Why::Unsupported(unsupported))
+    }
+}
+
+/// A timeout is a violation, unless no poll finished.
+impl From<TimedOut> for Failure {
+    fn from(timed_out: TimedOut) -> Self {
+        if timed_out.blind { Self::broken(timed_out.to_string()) } else { Self::violated(timed_out.to_string()) }
+    }
+}
+
+impl From<&ManifestError> for Failure {
+    fn from(error: &ManifestError) -> Self {
+        let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+        let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        // A mistake in the manifests is a violation. A path that cannot be read is not.
+        let failure = if error.is_a_finding() { Self::violated(text) } else { Self::broken(text) };
+        failure.standing_at([error.place()]).due_to(Some(Circumstance::BuildError))
+    }
+}
+
+impl From<crate::survival::traffic::TrafficError> for Failure {
+    fn from(error: crate::survival::traffic::TrafficError) -> Self {
+        Self::broken(chain(error))
+    }
+}
+
+impl From<serde_json::Error> for Failure {
+    fn from(error: serde_json::Error) -> Self {
+        Self::broken(chain(error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_typed_failure_survives_cucumber_s_text() {
+        within_scenario(async {
+            let text = Failure::unsupported(Capability::PowerLoss, "no such disk").to_string();
+            assert!(text.contains("power-loss"), "{text}");
+            let outcome = Failure::take().expect("laid into the slot").at("Then x".into());
+            assert!(matches!(outcome, Outcome::Unsupported { capability: Capability::PowerLoss, .. }));
+            assert!(Failure::take().is_none(), "taken once");
+        })
+        .await;
+    }
+
+    #[test]
+    fn a_condition_that_never_came_true_breaks_the_promise() {
+        let seen = TimedOut { what: "Redis".into(), waited: std::time::Duration::from_secs(60), last: "0 of 1 ready".into(), blind: false };
+        let unseen = TimedOut { blind: true, ..seen.clone() };
+        assert!(matches!(Failure::from(unseen).at(String::new()), Outcome::Broken { .. }), "nothing is known of what nobody saw");
+        assert!(matches!(Failure::from(seen).at(String::new()), Outcome::Failed { message, .. } if message.contains("0 of 1 ready")));
+    }
+}

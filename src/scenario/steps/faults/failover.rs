@@ -1,0 +1,289 @@
+//! Steps about a master that is lost: which Redis takes over, how soon, and what that costs.
+
+use crate::{
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World, survival::unless_stalled, words},
+    survival::{
+        run::{FaultKind, Run, Victim},
+        topology::election_ms,
+        view::{Member, Topology, View},
+    },
+};
+use cucumber::{given, then, when};
+use std::{
+    cell::Cell,
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+/// What a vote, a promotion and two busy cores add to the settings of the Sentinels.
+pub(super) const ELECTION: Duration = Duration::from_secs(2);
+/// A pause that a healthy Redis may have: a fork of a large process, a disk that writes back.
+const USUAL_PAUSE: Duration = Duration::from_secs(2);
+/// How long clients may take to find the master: some connections that time out.
+pub(in crate::scenario::steps) const RECONNECT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(200);
+
+pub(super) fn old_master(run: &Run) -> Step<Member> {
+    run.old_masters().pop().ok_or_else(|| Failure::broken("no earlier step hit the master"))
+}
+
+/// Whether most of the Sentinels that have an address name this Redis, if there are Sentinels.
+fn is_elected(view: &View, member: &Member) -> bool {
+    let sentinels = view.members.iter().filter(|other| other.is_sentinel && !other.terminating && !other.ip.is_empty()).count();
+    view.topology() != Topology::Sentinel || view.votes(member) > sentinels / 2
+}
+
+/// A former replica that has taken over from the old master.
+fn successor<'v>(run: &Run, view: &'v View, old: &'v Member) -> Option<&'v Member> {
+    let observation = run.observation.borrow();
+    let before = observation.view_before(observation.faults.iter().rfind(|fault| fault.master == old.pod)?)?;
+    view.successors(&old.pod).find(|new| is_elected(view, new) && before.replicas().any(|(replica, _)| replica.pod == new.pod))
+}
+
+impl World {
+    /// The longest that the Sentinels' settings allow: after a split vote they try again in twice `failover-timeout`.
+    async fn failover_limit(&mut self) -> Step<Duration> {
+        let monitor = self.monitor().await?;
+        Ok(Duration::from_millis(election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, 2)) + 2 * ELECTION)
+    }
+
+    /// Waits from the last fault for a new master. With `down_after`, the old one may stay if it restarts within that time.
+    async fn await_new_master(&mut self, limit: Duration, down_after: Option<Duration>) -> Step {
+        let (run, began) = (self.run().await?, self.fault_began()?);
+        let (old, back) = (old_master(&run)?, Cell::new(None::<Duration>));
+        let poll = || async {
+            let view = run.poll().await?;
+            if let Some(new) = successor(&run, &view, &old) {
+                return Ok(Look::Ready(format!("{} is master in the place of {}", new.pod, old.pod)));
+            }
+            let restarted = view.masters().map(|(master, _)| master).find(|master| master.pod == old.pod && master.run_id != old.run_id);
+            if let Some((same, down_after)) = restarted.zip(down_after) {
+                let back = back.replace(back.get().or(Some(began.elapsed()))).unwrap_or(began.elapsed());
+                // The Sentinels may still call its old address, and start a failover although it is back.
+                let is_calm =
+                    began.elapsed() > back + down_after + ELECTION && view.monitors().all(|(_, monitor)| monitor.flags == "master");
+                if back < down_after + ELECTION && is_calm && is_elected(&view, same) {
+                    return Ok(Look::Ready(format!("{} was back after {:.1} s and stayed master", old.pod, back.as_secs_f64())));
+                }
+            }
+            Ok(Look::NotYet(view.to_string()))
+        };
+        let who =
+            if run.view().topology() == Topology::Sentinel { "most Sentinels to name another master than" } else { "a replica to replace" };
+        let left = limit.saturating_sub(began.elapsed());
+        let wait = Until::within(if down_after.is_some() { left.max(ELECTION) } else { left }).every(POLL);
+        match wait.met(format!("{who} {}", old.pod), poll).await {
+            Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
+                Err(unless_stalled(&run, Failure::violated(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
+            }
+            Ok(text) => {
+                self.fault.promoted = Some(run.master().pod);
+                self.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
+                Ok(())
+            }
+            Err(late) => Err(self.not_promoted(&run, late).await.pointing_to(self.stage.place_of_monitor())),
+        }
+    }
+
+    /// Fails if another Redis is made master within this time.
+    async fn master_stays(&mut self, time: Duration) -> Step {
+        let run = self.run().await?;
+        let at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
+        let old = self.fault.promoted.clone().or(at_fault).unwrap_or_else(|| run.master().pod);
+        let (until, before) = (Instant::now() + time, run.observation.borrow().before.view.clone());
+        if before.replicas().next().is_none() {
+            return Err(Failure::skipped("there is no replica that could become master"));
+        }
+        // A cluster has other masters for its other slots.
+        let is_rival = |member: &Member| member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod);
+        let rival = |view: &View| {
+            let rival = view.redis().find(|(member, redis)| is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0));
+            rival.map(|(member, _)| member.pod.clone())
+        };
+        let mut view = loop {
+            let view = run.poll().await?;
+            if let Some(other) = rival(&view) {
+                let failure = Failure::violated(format!("{other} was made master in the place of {old}"));
+                return Err(failure.pointing_to(self.stage.place_of_monitor()));
+            }
+            if Instant::now() >= until {
+                break view;
+            }
+            crate::base::wait::pause(POLL).await;
+        };
+        while !view.members.iter().any(|member| member.pod == old && !member.is_sentinel && is_elected(&view, member)) {
+            // Sentinels on a busy machine may miss a poll.
+            let is_incomplete = view.members.iter().any(|member| member.is_sentinel && !member.answers());
+            if !is_incomplete || until.elapsed() > RECONNECT {
+                return Err(Failure::broken(format!("{old} is gone, or most Sentinels do not name it: {view}")));
+            }
+            crate::base::wait::pause(POLL).await;
+            view = run.poll().await?;
+            if let Some(other) = rival(&view) {
+                return Err(Failure::broken(format!("{other} was made master while Sentinels did not answer: {view}")));
+            }
+        }
+        if run.saw_tilt() {
+            return Err(unless_stalled(&run, Failure::violated(format!("{old} stayed master while no failover was possible"))));
+        }
+        self.stage.note(format!("{old} stayed master for {} s", time.as_secs()));
+        Ok(())
+    }
+
+    /// Waits until another process than the old master's is master and acknowledges the writes of the clients.
+    async fn clients_follow(&mut self, run: &Run) -> Step {
+        let (old, settling) = (old_master(run)?, run.await_masters(Some(RECONNECT)).await?);
+        self.is_settled(run, "clients have not found a new master", settling).await?;
+        let poll = || async {
+            let view = run.poll().await?;
+            Ok(if run.master().run_id == old.run_id { Look::NotYet(view.to_string()) } else { Look::Ready(()) })
+        };
+        Until::within(RECONNECT).every(POLL).met::<_, Failure, _>("another master than the old one", poll).await?;
+        let settling = run.await_masters(Some(RECONNECT)).await?;
+        self.is_settled(run, "clients have not found the new master", settling).await
+    }
+}
+
+/// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
+/// Fix: Lower `down-after-milliseconds`, or `cluster-node-timeout` in a Redis Cluster.
+#[then(expr = "another Redis is master within {duration}")]
+async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
+    world.recovery_is_due(world.fault_began()?, limit.0, "the document", None);
+    let run = world.run().await?;
+    if run.observation.borrow().faults.last().is_some_and(|fault| old_master(&run).is_ok_and(|old| old.pod != fault.master)) {
+        return Err(Failure::broken("the master had changed before the last fault, which did not hit the new one"));
+    }
+    drop(run);
+    world.await_new_master(limit.0, None).await
+}
+
+/// Most Sentinels must name a new master in time, by their settings. A master that restarts within `down-after-milliseconds` may stay.
+/// Fix: Keep a majority of the Sentinels outside the master's pod, and a replica with `replica-priority` above 0.
+#[given("another Redis is master within the time that the Sentinels' settings give")]
+#[then("another Redis is master within the time that the Sentinels' settings give")]
+async fn another_is_master(world: &mut World) -> Step {
+    // The leader sees by its INFO of every second that the replicas follow.
+    let (limit, down_after) = (world.failover_limit().await? + ELECTION, world.down_after().await?);
+    world.recovery_is_due(world.fault_began()?, limit, "the Sentinels' settings", world.stage.place_of_monitor());
+    world.await_new_master(limit, Some(down_after)).await
+}
+
+/// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
+/// Fix: Set the quorum to a majority of the Sentinels, and `down-after-milliseconds` above the length of the fault.
+#[then(expr = "the master stays the same for {duration}")]
+async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
+    world.master_stays(time.0).await
+}
+
+/// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
+/// Fix: Set the quorum to a majority of the Sentinels, and `down-after-milliseconds` to several seconds.
+#[then("the same Redis stays master for twice as long as a failover takes")]
+async fn the_same_stays_master(world: &mut World) -> Step {
+    let time = (world.down_after().await? + ELECTION) * 2;
+    world.master_stays(time).await
+}
+
+/// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets it continue.
+#[when("the master stands still for half of the time after which it counts as down")]
+async fn the_master_stands_still(world: &mut World) -> Step {
+    let half = (world.down_after().await? / 2).max(USUAL_PAUSE);
+    world.inject(Victim::Master, FaultKind::Freeze).await?;
+    let (run, began) = (world.run().await?, world.fault_began()?);
+    run.pass(half.saturating_sub(began.elapsed())).await?;
+    run.heal().await?;
+    world.a_fault_is_healed("it runs again");
+    // A master that is silent for nearly the whole time is rightly replaced.
+    if began.elapsed() > half * 8 / 5 {
+        return Err(Failure::broken(format!("it was frozen for {} ms and not for {}", began.elapsed().as_millis(), half.as_millis())));
+    }
+    Ok(())
+}
+
+/// Waits until the failover is over for all Sentinels, not only for most.
+/// Fix: Let the Sentinels reach each other and every Redis at the addresses that these announce.
+#[then("every Sentinel names the new master")]
+async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
+    let (limit, run) = (world.failover_limit().await?, world.run().await?);
+    let old = old_master(&run)?;
+    let poll = || async {
+        let view = run.poll().await?;
+        let sentinels = view.members.iter().filter(|member| member.is_sentinel && !member.terminating && !member.ip.is_empty());
+        let is_over = successor(&run, &view, &old).is_some_and(|new| view.votes(new) == sentinels.count());
+        Ok(if is_over { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+    };
+    Until::within(limit).every(POLL).met("every Sentinel to name the new master", poll).await
+}
+
+/// Checks how long clients could not write. Needs clients that keep writing since before the failover.
+/// Fix: Send clients to the master that the Sentinels name, and keep `min-replicas-to-write` below the number of replicas.
+#[then("clients write to it again within that time")]
+async fn clients_write_again(world: &mut World) -> Step {
+    let (limit, run) = (world.failover_limit().await?, world.run().await?);
+    world.clients_follow(&run).await?;
+    world.outage_is_within(limit).await.map_err(|late| late.pointing_to(world.stage.place_of_monitor()))
+}
+
+/// Reads back all acknowledged writes. Only the old master's last writes before the fault may be missing.
+/// Fix: Let a Redis that starts ask the Sentinels for the master, and set `min-replicas-to-write 1`.
+#[then("nothing is lost that the new master acknowledged")]
+async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
+    let run = world.run().await?;
+    world.clients_follow(&run).await?;
+    let (ledger, comparison) = world.read_back(&run).await?;
+    let (master, old_masters, views) = (run.master(), run.old_masters(), run.observation.borrow().views.clone());
+    // An old master may have restarted, and acknowledged more before it was replaced.
+    let processes = views.iter().flat_map(View::masters).filter(|(member, _)| old_masters.iter().any(|old| old.pod == member.pod));
+    let old: BTreeSet<&String> =
+        processes.flat_map(|(member, _)| &member.run_id).filter(|id| Some(*id) != master.run_id.as_ref()).collect();
+    let of_others: usize = comparison.missed_of.iter().filter(|(run_id, _)| !old.contains(run_id)).map(|(_, missed)| missed).sum();
+    if of_others > 0 || comparison.phantom > 0 {
+        return Err(world.lost(&run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}")).await);
+    }
+    // A lost master takes with it what no replica had yet, and nothing from before.
+    let alone = super::partition::alone_at_most(&run);
+    let last_of = |run_id: &&String| {
+        let acknowledged = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.run_id.as_deref() == Some(run_id));
+        acknowledged.map(|write| write.answered_unix_ns).max()
+    };
+    let ends: Vec<u64> = old.iter().filter_map(last_of).collect();
+    let is_last = |at: &&u64| ends.iter().any(|end| end.checked_sub(**at).is_some_and(|gap| Duration::from_nanos(gap) <= alone));
+    match comparison.missed_unix_ns.iter().filter(|at| !is_last(at)).count() {
+        0 => Ok(()),
+        early => {
+            let seen = format!("{early} writes are lost that a master had acknowledged {} s before its end: {comparison}", alone.as_secs());
+            Err(world.lost(&run, seen).await)
+        }
+    }
+}
+
+/// The old master must rejoin as a replica, without being master again in between, and hold every acknowledged write.
+/// Fix: Let the start script ask the Sentinels with `SENTINEL get-master-addr-by-name`, and follow that master.
+#[then("the old master comes back as a replica and has what clients wrote")]
+async fn the_old_master_comes_back(world: &mut World) -> Step {
+    let (ledger, run) = (world.ledger().await?, world.agreed().await?);
+    let (old, seen) = (old_master(&run)?.pod, super::partition::roles_over_time(&run).await?);
+    if seen.masters().iter().all(|master| *master == old) {
+        return Err(Failure::skipped(format!("{old} restarted before the Sentinels replaced it, so there is no old master")));
+    }
+    if seen.again_master(&old).is_some() {
+        let failure = Failure::violated(format!("{old} came back as a master before it followed the new one"));
+        return Err(failure.pointing_to(world.stage.place_of_field("/command")));
+    }
+    world.stage.note(format!("{old} follows again"));
+    world.each_has(&run, &ledger).await
+}
+
+/// Deletes every pod as `kubectl delete pod` does and waits until Redis is ready again before the next one.
+#[when("each Redis pod is deleted, one after the other")]
+async fn each_pod_is_deleted(world: &mut World) -> Step {
+    for instance in world.every_redis().await? {
+        let delete = async |run: &Run| {
+            let pod = run.view().members.into_iter().filter(|member| member.pod == instance.name);
+            Ok(run.inject_fault(FaultKind::Delete, &pod.collect::<Vec<_>>()).await?)
+        };
+        world.inject_with(Some(FaultKind::Delete.event()), delete).await?;
+        world.redis_becomes_ready(None).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,212 @@
+//! Steps that inject and heal faults through the scenario's run, and the timeline that reports show of them.
+
+mod eviction;
+mod failover;
+mod node;
+mod partition;
+mod placement;
+mod probes;
+mod rollout;
+
+use crate::{
+    manifest::Place,
+    scenario::steps::{Failure, Step, World, survival::unless_stalled, words},
+    survival,
+    survival::{
+        fault::FaultError,
+        run::{FaultKind, Goal, Run, Victim},
+    },
+    verdict::history::{Event, EventKind, Limit, Span},
+};
+use cucumber::{then, when};
+pub(super) use failover::RECONNECT;
+pub(super) use node::the_node_is_drained;
+pub(super) use rollout::redis_is_rolled_out;
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// What was broken and healed in this scenario.
+#[derive(Debug, Default)]
+pub(crate) struct Timeline {
+    /// When the last fault took effect or was healed.
+    pub(crate) began: Option<Instant>,
+    /// Each fault, each healing and each recovery, in order.
+    pub(super) events: Vec<Event>,
+    /// How long recovery from the last fault may take.
+    pub(super) limit: Option<Limit>,
+    /// The pod that a step has accepted as the new master since the last fault.
+    promoted: Option<String>,
+    /// How many faults of the run are among the events.
+    recorded: usize,
+}
+
+impl From<FaultError> for Failure {
+    fn from(error: FaultError) -> Self {
+        match error {
+            FaultError::Target(error) => error.into(),
+            FaultError::Traffic(error) => error.into(),
+            // Manifests that keep a pod from being evicted promise nothing about its eviction.
+            FaultError::Kept(reason) => Self::skipped(format!("the manifests keep the pod where it is: {reason}")),
+            unproved @ FaultError::Unproved(_) => Self::broken(unproved.to_string()),
+        }
+    }
+}
+
+impl World {
+    /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the manifests allow.
+    pub(crate) async fn inject_with<T>(&mut self, like: Option<survival::Event>, inject: impl AsyncFnOnce(&Run) -> Step<T>) -> Step<T> {
+        let run = self.steady_run().await?;
+        Box::pin(self.watch_listeners()).await?;
+        self.age_writes(&run).await?;
+        run.prepare_fault(like).await?;
+        self.engine.is_after_event = false;
+        let result = inject(&run).await;
+        self.record_faults(&run);
+        result
+    }
+
+    pub(super) async fn inject(&mut self, victim: Victim, kind: FaultKind) -> Step {
+        let inject = async |run: &Run| {
+            if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
+                run.await_masters(None).await?;
+            }
+            Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
+            Ok(run.update_fault(|fault| fault.outlived_grace))
+        };
+        if self.inject_with(Some(kind.event()), inject).await? {
+            self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
+        }
+        let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !self.stage.case.is_built_in();
+        match self.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
+            Some(place) => {
+                self.warn(Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) async fn heal(&mut self) -> Step {
+        let run = self.run().await?;
+        self.a_fault_is_healed("the fault is healed");
+        Box::pin(run.heal()).await?;
+        self.fault.began = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Adds the run's new faults to the timeline.
+    pub(super) fn record_faults(&mut self, run: &Run) {
+        let faults = &run.observation.borrow().faults;
+        for fault in faults.iter().skip(std::mem::replace(&mut self.fault.recorded, faults.len())) {
+            self.record(EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
+            (self.fault.began, self.fault.promoted) = (run.effective.get(), None);
+        }
+    }
+
+    /// Records a fault that does not hit the servers of the run, such as the restart of an application.
+    pub(crate) fn a_fault_begins(&mut self, what: &str) {
+        self.fault.began = Some(Instant::now());
+        self.record(EventKind::Fault, what, Duration::ZERO);
+    }
+
+    pub(crate) fn a_fault_is_healed(&mut self, what: &str) {
+        self.record(EventKind::Healed, what, Duration::ZERO);
+    }
+
+    fn record(&mut self, kind: EventKind, what: &str, ago: Duration) {
+        self.fault.events.push(Event { at: self.stage.evidence().clock().elapsed().saturating_sub(ago), kind, what: what.to_owned() });
+        let kind = match kind {
+            EventKind::Fault => "fault",
+            EventKind::Healed => "healed",
+            _ => "recovery",
+        };
+        self.stage.evidence().timeline(kind, json!({ kind: what }));
+    }
+
+    pub(super) fn redis_is_back(&mut self) {
+        if self.fault.began.is_some() {
+            self.record(EventKind::Ready, "Redis is ready again", Duration::ZERO);
+        }
+    }
+
+    /// The report shows this limit beside the time that recovery took.
+    fn recovery_is_due(&mut self, since: Instant, time: Duration, by: &str, place: Option<Place>) {
+        let from = self.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
+        self.fault.limit = Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
+    }
+
+    fn fault_began(&self) -> Step<Instant> {
+        self.fault.began.ok_or_else(|| Failure::broken("no earlier step injected a fault"))
+    }
+
+    /// Waits from now on until Redis is ready. `by` says where the limit comes from.
+    pub(super) async fn is_ready_within(&mut self, limit: Duration, by: &str) -> Step {
+        let Some(began) = self.fault.began else { return self.redis_becomes_ready(Some(limit)).await };
+        self.recovery_is_due(Instant::now(), limit, by, None);
+        self.redis_becomes_ready(Some(limit)).await?;
+        self.redis_is_back();
+        self.stage.note(format!("ready and answering {:.1} s after the fault", began.elapsed().as_secs_f64()));
+        Ok(())
+    }
+}
+
+/// Injects the fault and waits for proof that it happened. A freeze and an isolation last until they are healed.
+#[when(expr = "{victim} is {fault}")]
+async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
+    let is_total = (victim.0, fault.0) == (Victim::Redis, FaultKind::Isolate);
+    world.inject(victim.0, if is_total { FaultKind::Disconnect } else { fault.0 }).await
+}
+
+/// Stops all Redis and Sentinel pods, keeps them away for this long, and starts new ones.
+#[when(expr = "Redis refuses connections for {duration}")]
+async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> Step {
+    world.inject_with(Some(survival::Event::AllPodsDeleted), async |run| Ok(Box::pin(run.stop_for(time.0)).await?)).await
+}
+
+/// Deletes the data files of every Redis, kills them, and waits until they are back. It does not run on an existing cluster.
+#[when("Redis comes back empty")]
+async fn redis_comes_back_empty(world: &mut World) -> Step {
+    world.inject_with(None, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
+}
+
+/// Waits, so that the fault has time to show its effect.
+#[when(expr = "the fault lasts for {duration}")]
+async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
+    world.fault_began()?;
+    Ok(world.run().await?.pass(time.0).await?)
+}
+
+/// Ends every fault that lasts: frozen processes continue, the network works, and nodes come back.
+#[when("the fault is healed")]
+async fn the_fault_is_healed(world: &mut World) -> Step {
+    world.heal().await
+}
+
+/// Waits until every Redis pod is ready and Redis answers through its Service. The time counts from this step.
+/// Fix: Shorten the delays of the probes and of the start script, and let the readiness probe pass once Redis answers.
+#[then(expr = "Redis is ready within {duration}")]
+async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
+    world.is_ready_within(limit.0, "the document").await
+}
+
+/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
+/// Fix: Shorten the delays of the probes, and with Sentinels `down-after-milliseconds`.
+#[then(expr = "Redis recovers within {duration}")]
+async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
+    let (run, began, limit) = (world.run().await?, world.fault_began()?, limit.0);
+    world.recovery_is_due(began, limit, "the document", None);
+    let (left, is_lasting) = (limit.saturating_sub(began.elapsed()), run.has_lasting_fault());
+    let settling = if is_lasting { run.await_masters(Some(left)).await? } else { run.await_goal(Goal::Recovered, Some(left)).await? };
+    let what = format!("Redis has not recovered after {:.1} s", limit.as_secs_f64());
+    world.is_settled(&run, &what, settling).await?;
+    // Earlier steps may have used up the time. The last change of roles shows when it was over.
+    let took = began.elapsed().saturating_sub(if left.is_zero() { run.steady_for() } else { Duration::ZERO });
+    if left.is_zero() && took > limit {
+        return Err(unless_stalled(&run, Failure::violated(format!("{what}: it took {:.1} s", took.as_secs_f64()))));
+    }
+    if !is_lasting {
+        world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
+    }
+    world.redis_is_back();
+    world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Steps about links between Redis and Sentinel pods that are cut or lose packets.
+
+use super::failover::{ELECTION, old_master};
+use crate::{
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World},
+    survival::{
+        Event,
+        run::{Run, Victim},
+        traffic::{Answer, NOBODYS, Observation},
+        view::Member,
+    },
+    targets::{Link, Loss},
+};
+use cucumber::{then, when};
+use std::{
+    num::NonZeroU16,
+    time::{Duration, Instant},
+};
+
+/// Redis counts its replicas once a second, and each reports once a second.
+const COUNTED: Duration = Duration::from_secs(2);
+
+/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
+pub(super) fn alone_at_most(run: &Run) -> Duration {
+    let lag = run.observation.borrow().shards[0].config.get("min-replicas-max-lag").and_then(|lag| lag.parse().ok());
+    Duration::from_secs(lag.unwrap_or(10)) + COUNTED + ELECTION
+}
+
+pub(super) async fn roles_over_time(run: &Run) -> Step<Observation> {
+    run.stop_observing().await?.ok_or_else(|| Failure::broken("no earlier step injected a fault into a set with Sentinels"))
+}
+
+impl World {
+    /// Makes the links among the pods of the chosen members lose packets. The first two of them show that it does.
+    async fn cut_among(&mut self, loss: Loss, verb: &str, choose: impl AsyncFnOnce(&Run) -> Step<Vec<Member>>) -> Step {
+        let cut = async |run: &Run| {
+            let members = choose(run).await?;
+            let other = members.iter().find(|member| member.uid != members[0].uid);
+            let other = other.ok_or_else(|| Failure::skipped(format!("this step needs two pods: {}", run.view())))?;
+            let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
+            run.begin_fault(&members, verb);
+            Ok(run.cut(&[], links, loss, Some(run.witness(&members[0], other)?)).await?)
+        };
+        self.inject_with(Some(Event::MasterIsolated), cut).await
+    }
+}
+
+/// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
+#[when("the Sentinels are cut off from each other")]
+async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
+    world.monitor().await?;
+    let sentinels = async |run: &Run| Ok(run.view().members.into_iter().filter(|member| member.is_sentinel).collect());
+    world.cut_among(Loss::Every, "is cut off from the other Sentinels", sentinels).await
+}
+
+/// Makes the network between these pods unreliable: with 10, one packet in ten is lost at random.
+#[when(expr = "one packet in {int} is lost between the Redis and Sentinels")]
+async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
+    let loss = NonZeroU16::new(packets).map(Loss::OneIn).ok_or_else(|| Failure::broken("there is no packet in 0"))?;
+    world.cut_among(loss, &format!("loses one packet in {packets}"), async |run: &Run| Ok(run.view().members)).await
+}
+
+/// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still reach the master.
+#[when("one Sentinel is cut off from the healthy master")]
+async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
+    world.monitor().await?;
+    let pair = async |run: &Run| Ok([run.choose(Victim::Sentinel).await?, run.choose(Victim::Master).await?].concat());
+    world.cut_among(Loss::Every, "is cut off from the other", pair).await
+}
+
+/// The isolated master must refuse writes after `min-replicas-max-lag` and at most 4 more seconds.
+/// Fix: Set `min-replicas-to-write 1` and a positive `min-replicas-max-lag`. This needs two replicas.
+#[then("it stops acknowledging within the lag that it allows its replicas")]
+async fn it_stops_acknowledging(world: &mut World) -> Step {
+    let (run, began) = (world.run().await?, world.fault_began()?);
+    let old = old_master(&run)?;
+    let endpoint = run.deployment.endpoint(&old)?;
+    let poll = || async {
+        // The key does not exist, so this write changes nothing.
+        let reply = run.deployment.client.command(&endpoint, &["UNLINK", NOBODYS]).await?;
+        Ok(match &reply.answer {
+            Answer::Refused(why) if why.starts_with("NOREPLICAS") || why.starts_with("READONLY") => Look::Ready(why.clone()),
+            Answer::Value(_) => Look::NotYet("it acknowledges them".into()),
+            _ => Look::NotYet(reply.to_string()),
+        })
+    };
+    let wait = Until::within(alone_at_most(&run).saturating_sub(began.elapsed())).every(Duration::from_millis(100));
+    let refusal = wait.met::<_, Failure, _>(format!("{} to refuse writes", old.pod), poll).await;
+    let refusal = refusal.map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["min-replicas-to-write"])))?;
+    world.data.refusing_since = Some(Instant::now());
+    world.stage.note(format!("{} refused writes {:.1} s after it was cut off ({refusal})", old.pod, began.elapsed().as_secs_f64()));
+    Ok(())
+}
+
+/// Looks back at the whole failover. Fails if two masters accepted writes at the same time for longer than this.
+/// Fix: Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to a shorter time than `down-after-milliseconds`.
+#[then(expr = "never were two masters writable for longer than {int} seconds")]
+async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
+    let seen = roles_over_time(world.run().await?.as_ref()).await?;
+    if seen.masters().len() < 2 {
+        return Err(Failure::broken(format!("no other master was seen than {:?}", seen.masters())));
+    }
+    let Some(two) = seen.two_writable() else {
+        world.stage.note(format!("one after the other took writes: {}", seen.masters().join(", ")));
+        return Ok(());
+    };
+    let [one, other] = two.servers;
+    let words = format!("{one} and {other} both took writes for {} ms", two.time().as_millis());
+    if two.time() > Duration::from_secs(seconds) {
+        return Err(Failure::violated(words).pointing_to(world.stage.place_of_setting(&["min-replicas-max-lag", "min-replicas-to-write"])));
+    }
+    world.stage.note(words);
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! Steps about where the Redis of a set run, and on which volumes.
+
+use crate::{
+    base::wait::{Look, Until},
+    manifest::{ObjectKey, Quantity, json, selector},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{
+            Stage,
+            live::{last_event_of, pods_of, volume_at},
+            workload::Redis,
+        },
+    },
+    survival::{fault, fault::key_of},
+    targets::{Capability, Target},
+};
+use cucumber::{given, then, when};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Reads from the cluster on which node each Redis pod runs.
+/// Fix: Add a required `podAntiAffinity` for the labels of the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+#[then("no two Redis run on the same node")]
+async fn no_two_on_the_same_node(world: &mut World) -> Step {
+    let mut nodes: BTreeMap<String, String> = BTreeMap::new();
+    for pod in &world.stage.redis_pods().await? {
+        let (node, name) = (json::text(pod, "/spec/nodeName").to_owned(), json::text(pod, "/metadata/name").to_owned());
+        if let Some(other) = nodes.insert(node.clone(), name.clone()) {
+            return Err(Failure::violated(format!("{other} and {name} both run on {node}")).pointing_to(world.stage.place_of_affinity()));
+        }
+    }
+    world.stage.note(format!("{} Redis on as many nodes", nodes.len()));
+    Ok(())
+}
+
+/// A required or preferred anti-affinity rule, or a topology spread constraint, must select the Redis pods themselves.
+/// Fix: Add a `podAntiAffinity` for the labels of the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+#[then("the manifests ask to spread the Redis pods")]
+async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
+    let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
+    if object.at(&redis.template).is_some_and(is_spread) {
+        return Ok(());
+    }
+    Err(Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(world.stage.place_of_affinity()))
+}
+
+fn is_spread(pod: &Value) -> bool {
+    let rules = json::map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| json::list(rules, ""));
+    let mut terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(json::list(pod, "/spec/topologySpreadConstraints"));
+    terms.any(|term| selector::matches(&term["labelSelector"], json::labels(pod)))
+}
+
+/// Requires a target with at least this many nodes. On a smaller one the scenario counts as not tested.
+#[given(expr = "a cluster with {int} nodes")]
+async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
+    Ok(world.stage.target().await?.capability(Capability::Nodes(count)).await?)
+}
+
+/// Closes all other nodes for new pods, as `kubectl cordon` does. Running pods stay where they are.
+#[when(expr = "only {int} nodes take pods")]
+async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
+    let target = world.stage.target().await?;
+    target.capability(Capability::Nodes(u32::try_from(count).unwrap_or(u32::MAX) + 1)).await?;
+    let nodes = target.list("Node", None).await?;
+    for node in nodes.iter().filter(|node| node["spec"]["unschedulable"] != true).skip(count) {
+        let name = json::text(node, "/metadata/name").to_owned();
+        fault::cordon_node(target.as_ref(), &name).await?;
+        world.data.cordoned.push(name);
+    }
+    Ok(())
+}
+
+/// Reopens the nodes that an earlier step closed, as `kubectl uncordon` does.
+#[when("every node takes pods again")]
+async fn every_node_takes_pods(world: &mut World) -> Step {
+    let target = world.stage.target().await?;
+    for node in std::mem::take(&mut world.data.cordoned) {
+        fault::uncordon_node(target.as_ref(), &node).await?;
+    }
+    Ok(())
+}
+
+/// One Redis pod must stay Pending because its anti-affinity rule forbids the nodes that are left.
+/// Fix: Put the anti-affinity under `requiredDuringSchedulingIgnoredDuringExecution`.
+#[then("a Redis waits for a node of its own")]
+async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
+    let waits = world.await_pending(&["anti-affinity", "topology spread"]).await;
+    waits.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
+}
+
+/// The pod must be Pending, and an event must name the missing PersistentVolumeClaim.
+#[then("the Redis pod waits for its claim")]
+async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
+    let redis = world.stage.redis()?;
+    let missing = || Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir));
+    world.await_pending(&[redis.claim().ok_or_else(missing)?]).await
+}
+
+impl World {
+    /// Waits for a Redis pod that the scheduler refuses with one of these texts.
+    async fn await_pending(&mut self, reasons: &[&str]) -> Step {
+        let redis = self.stage.redis()?;
+        let wanted = redis.role.server.replicas.unwrap_or(1);
+        let poll = async |target: &dyn Target| {
+            let (placed, pending): (Vec<_>, Vec<_>) =
+                pods_of(target, &redis.workload).await?.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
+            if placed.len() as u64 >= wanted {
+                let nodes: Vec<&str> = placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
+                return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", "))));
+            }
+            let events = target.list("Event", Some(&redis.workload.namespace)).await?;
+            let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
+            let refusal = last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
+            Ok(refusal
+                .map_or_else(|| Look::NotYet(format!("{} of {wanted} are on a node; {}", placed.len(), last.join("; "))), Look::Ready))
+        };
+        let what = format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
+        let target = self.stage.standing().cloned().ok_or_else(|| Failure::broken("nothing was applied by an earlier step"))?;
+        let wait = Until::within(Duration::from_secs(60)).on(target.changes()).met(what, || poll(target.as_ref()));
+        // A StatefulSet creates no further pod while one crashes.
+        let waited = self.stage.while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) }).await;
+        let refusal = waited.map_err(Failure::blocked)??;
+        self.stage.note(format!("the pod is Pending: {refusal}"));
+        Ok(())
+    }
+}
+
+/// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage class.
+/// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates` with `storage: {1}` and `storageClassName: {2}`.
+#[then(expr = "each Redis has a claim of its own for {string} in the class {string}")]
+async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Step {
+    check_claims(world, &size, Some(&class)).await
+}
+
+/// Checks the size of each Redis pod's PersistentVolumeClaim, such as `10Gi`. Any storage class will do.
+/// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates` with `storage: {1}`. A running StatefulSet must be recreated.
+#[then(expr = "each Redis has a claim of its own for {string}")]
+async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step {
+    check_claims(world, &size, None).await
+}
+
+async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
+    let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
+    let mut seen = BTreeSet::new();
+    for pod in &world.stage.redis_pods().await? {
+        let name = key_of(pod).name;
+        let Some(key) = claim_of(pod, &redis) else {
+            return Err(Failure::violated(format!("{name} keeps its data on no claim")).pointing_to(place));
+        };
+        let live = world.stage.target().await?.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
+        let asked = Quantity::of(&live["spec"]["resources"]["requests"]["storage"]).ok();
+        if asked != size.parse().ok() || class.is_some_and(|class| live["spec"]["storageClassName"] != class) {
+            let spec = format!(
+                "{} in class {}",
+                json::text(&live, "/spec/resources/requests/storage"),
+                json::text(&live, "/spec/storageClassName")
+            );
+            let workload = world.stage.redis_object()?;
+            let is_its = |template: &serde_json::Value| key.name == format!("{}-{name}", json::text(template, "/metadata/name"));
+            let template = workload.items_at("/spec/volumeClaimTemplates").find(|(_, template)| is_its(template));
+            let field = if asked == size.parse().ok() { "storageClassName" } else { "resources/requests/storage" };
+            let place = template.map(|(at, _)| workload.place_of(&format!("{at}/spec/{field}"))).or(place);
+            return Err(Failure::violated(format!("{} asks for {spec}", key.name)).pointing_to(place));
+        }
+        world.stage.note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));
+        if !seen.insert(identity(&live)) {
+            return Err(Failure::violated(format!("{} is not of {name} alone", key.name)).pointing_to(place));
+        }
+    }
+    world.data.claims = seen;
+    Ok(())
+}
+
+/// Compares the claims with those of an earlier check. A new claim with the same name does not count.
+/// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates`, and not on an ephemeral volume.
+#[then("each Redis has the claim that it had")]
+async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
+    let (redis, target) = (world.stage.redis()?, world.stage.target().await?);
+    let pods = world.stage.redis_pods().await?;
+    let mut now = BTreeSet::new();
+    for key in pods.iter().filter_map(|pod| claim_of(pod, &redis)) {
+        let live = target.get(&key).await?.ok_or_else(|| Failure::violated(format!("{key} is gone")))?;
+        now.insert(identity(&live));
+    }
+    if now.is_empty() || now != world.data.claims {
+        return Err(Failure::violated("a Redis has another claim than before"));
+    }
+    Ok(())
+}
+
+/// A claim is another one when it was made anew under the same name.
+fn identity(claim: &Value) -> String {
+    format!("{} {}", json::text(claim, "/metadata/name"), json::text(claim, "/metadata/uid"))
+}
+
+/// The claim on which the Redis of a live pod keeps its data.
+fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
+    let volume = volume_at(pod, &redis.container, &redis.role.data.mount_path)?;
+    let name = volume.pointer("/persistentVolumeClaim/claimName")?.as_str()?.to_owned();
+    Some(ObjectKey { kind: "PersistentVolumeClaim".into(), namespace: redis.workload.namespace.clone(), name })
+}
+
+impl Stage {
+    /// Where the manifests say which pods avoid each other, or could.
+    fn place_of_affinity(&self) -> Option<crate::manifest::Place> {
+        let (object, redis) = (self.redis_object().ok()?, self.redis().ok()?);
+        Some(object.place_of(&format!("{}/spec/affinity/podAntiAffinity", redis.template)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preferred_rule_spreads_only_the_pods_that_it_selects() {
+        let rule = serde_json::json!({ "podAffinityTerm": { "labelSelector": { "matchLabels": { "app": "redis" } } } });
+        let affinity = serde_json::json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [rule] } });
+        let pod = |app| serde_json::json!({ "metadata": { "labels": { "app": app } }, "spec": { "affinity": affinity } });
+        assert!(is_spread(&pod("redis")) && !is_spread(&pod("cache")));
+    }
+}

@@ -1,0 +1,40 @@
+//! Steps about a rollout of Redis.
+
+use crate::{
+    rules::logs,
+    scenario::steps::{Failure, Step, World},
+    survival::Event,
+};
+use cucumber::{then, when};
+
+/// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.
+#[when("Redis is rolled out")]
+pub(in crate::scenario::steps) async fn redis_is_rolled_out(world: &mut World) -> Step {
+    world.steady_run().await?;
+    let injected = world.inject_event(Event::Rollout).await;
+    let stuck = world.run().await?.observation.borrow().stuck_rollout.clone();
+    if let Some(reason) = stuck {
+        let strategy = world.stage.redis_object()?.place_of("/spec/strategy");
+        return Err(Failure::violated_at(strategy, format!("the rollout does not finish: {reason}")));
+    }
+    injected?;
+    world.redis_becomes_ready(None).await
+}
+
+/// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or `loglevel warning`, a short overlap can be missed.
+/// Fix: Set `strategy.type` to `Recreate`.
+#[then("never did two Redis serve at once")]
+async fn never_did_two_redis_serve(world: &mut World) -> Step {
+    let run = world.run().await?;
+    if !run.has_faults() {
+        return Err(Failure::broken("no earlier step rolled Redis out"));
+    }
+    run.collect_evidence().await?;
+    let observation = run.observation.borrow();
+    let polled = observation.views.iter().find(|view| view.redis().count() > 1).map(ToString::to_string);
+    // Polls miss an overlap that is short, or during which one Redis answers late.
+    let logged = logs::overlap(observation.logs.iter().filter(|log| log.container == run.plan.redis.server.id.name))
+        .map(|[old, new]| format!("their logs show that {} accepted connections before {} stopped", new.pod, old.pod));
+    let Some(evidence) = polled.or(logged) else { return Ok(()) };
+    Err(Failure::violated_at(world.stage.redis_object()?.place_of("/spec/strategy"), format!("two Redis served at once: {evidence}")))
+}

@@ -1,0 +1,86 @@
+//! Steps about the cluster that the manifests meet, and the one that only reads them.
+
+use crate::{
+    manifest::ObjectKey,
+    scenario::steps::{Failure, Step, World},
+    targets::{Capability, DEFAULT_CLASS},
+};
+use cucumber::{given, when};
+use serde_json::{Value, json};
+
+/// Reads the manifests without applying them. Use it for scenarios that only check their text.
+#[given("the manifests")]
+async fn the_manifests(world: &mut World) -> Step {
+    world.stage.read_set(".").await.map(drop)
+}
+
+/// Adds a storage class with this name to the cluster, so that claims can use it.
+#[given(expr = "a cluster with the storage class {string}")]
+async fn a_cluster_with_the_class(world: &mut World, class: String) -> Step {
+    let target = world.stage.target().await?;
+    target.capability(Capability::StorageClasses).await?;
+    let class = world.stage.class(&class).await?;
+    target.apply(&[class]).await?;
+    Ok(())
+}
+
+/// Keeps this storage class out of the cluster. Otherwise a class that the manifests name is added automatically.
+#[given(expr = "a cluster without the storage class {string}")]
+async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
+    match world.stage.live("StorageClass", "", &class).await? {
+        None => {
+            world.stage.absent_class = Some(class);
+            Ok(())
+        }
+        Some(_) => Err(Failure::broken(format!("this cluster has the storage class {class}, so that its absence cannot be tested"))),
+    }
+}
+
+/// Changes the cluster's default storage class to a normal one, so that claims must name a class.
+#[given("a cluster without a default storage class")]
+async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
+    let target = world.stage.target().await?;
+    target.capability(Capability::StorageClasses).await?;
+    let classes = target.list("StorageClass", None).await?;
+    let class = classes.iter().find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true");
+    set_default(world, class.ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))?, false).await
+}
+
+/// Makes a storage class the cluster's default, so that waiting claims without a class get a volume.
+#[when("a default storage class is set")]
+async fn a_default_class_is_set(world: &mut World) -> Step {
+    let classes = world.stage.target().await?.list("StorageClass", None).await?;
+    let class = classes.into_iter().next().ok_or_else(|| Failure::broken("the cluster has no storage class at all"))?;
+    set_default(world, &class, true).await
+}
+
+async fn set_default(world: &mut World, class: &Value, default: bool) -> Step {
+    let name = class["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    let key = ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name };
+    world.stage.target().await?.patch(&key, &json!({ "metadata": { "annotations": { DEFAULT_CLASS: default.to_string() } } })).await?;
+    Ok(())
+}
+
+/// From now on only root can write to new volumes, as on a freshly formatted disk.
+#[given("a cluster whose new volumes belong to root")]
+async fn new_volumes_belong_to_root(world: &mut World) -> Step {
+    Ok(world.stage.target().await?.new_volumes_belong_to_root().await?)
+}
+
+/// Requires a target that runs containers as the user in `runAsUser`. Elsewhere the scenario counts as not tested.
+#[given("users are kept apart")]
+async fn users_are_kept_apart(world: &mut World) -> Step {
+    Ok(world.stage.target().await?.capability(Capability::RunAsUser).await?)
+}
+
+/// Requires a target that can drop what was not synced. Elsewhere the scenario counts as not tested.
+#[given("the power can be cut")]
+async fn the_power_can_be_cut(world: &mut World) -> Step {
+    Ok(world.stage.target().await?.capability(Capability::PowerLoss).await?)
+}
+
+/// Requires a target that kills containers above their memory limit. Elsewhere the scenario counts as not tested.
+#[given("memory limits are enforced")]
+async fn memory_limits_are_enforced(world: &mut World) -> Step {
+    Ok(world.stage.target().await?.capability(Capability::MemoryLimit).await?)
+}

@@ -1,0 +1,28 @@
+//! Steps about who can reach Redis from outside the cluster, by the manifests.
+
+use crate::{
+    manifest::{Object, Workload},
+    rules::Exposure,
+    scenario::steps::{Failure, Step, World, stage::services::services},
+};
+use cucumber::then;
+
+/// Searches the manifests for every way in from outside: Service types, external IPs, ingresses, routes, host network and host ports.
+/// Fix: Remove this route to Redis, and give its Service `type: ClusterIP`.
+#[then("no object exposes Redis outside the cluster")]
+async fn no_object_exposes_redis(world: &mut World) -> Step {
+    let (set, roles, object) = (world.stage.set()?, world.stage.roles()?, world.stage.redis_object()?);
+    let workload = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{} has no pod template", object.key())))?;
+    // A container beside Redis may be a proxy for it, so any Service of the pod counts unless it leads only to an exporter.
+    let metrics = || roles.exporters.iter().flat_map(|exporter| &exporter.services);
+    let serves_more = |service: &&Object| {
+        let mut ports = service.items_at("/spec/ports");
+        ports.any(|(pointer, _)| !metrics().any(|port| port.key == service.key() && port.pointer == pointer))
+            || service.at("/spec/ports/0").is_none()
+    };
+    let by_service = services(&set, &workload).filter(serves_more).find_map(|service| Exposure::of_service(&set, service));
+    match by_service.or_else(|| Exposure::of_pod(&workload)) {
+        Some(Exposure { object, pointer, how }) => Err(Failure::violated_at(object.place_of(&pointer), format!("{} {how}", object.key()))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,129 @@
+//! Every phrase that a feature may use, as a person would write it, with what it does.
+
+mod hint;
+mod topics;
+
+use crate::{
+    manifest::Place,
+    scenario::steps::{Failure, Step, World, words::PARAMETERS},
+};
+use cucumber::{
+    codegen::{
+        StepConstructor, WorldInventory,
+        inventory::{self, Collect},
+    },
+    gherkin,
+};
+pub(crate) use hint::nearest;
+use std::{path::PathBuf, sync::Arc};
+
+/// The doc comments of step functions, with file and line of their attributes.
+static EXPLANATIONS: &[(&str, u64, &str)] = include!(concat!(env!("OUT_DIR"), "/explanations.rs"));
+
+/// One phrase with its keyword.
+#[derive(Clone, Debug)]
+pub struct Phrase {
+    /// `Given`, `When` or `Then`.
+    pub keyword: &'static str,
+    /// `Redis is ready again within {int} seconds`.
+    pub expression: String,
+    /// What it does or checks, and what its parameters mean.
+    pub explanation: &'static str,
+    /// What it is about.
+    pub topic: &'static str,
+    /// The function behind it.
+    pub place: Place,
+}
+
+#[cfg(test)]
+impl Phrase {
+    /// Whether it is one of the steps that the manual teaches.
+    pub(crate) fn is_of_vocabulary(&self) -> bool {
+        topics::all().take(topics::VOCABULARY).any(|(title, _)| title == self.topic)
+    }
+}
+
+/// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
+#[must_use]
+pub fn phrases() -> Vec<Phrase> {
+    let mut all: Vec<_> = of::<<World as WorldInventory>::Given>("Given", 0)
+        .chain(of::<<World as WorldInventory>::When>("When", 1))
+        .chain(of::<<World as WorldInventory>::Then>("Then", 2))
+        .collect();
+    all.sort_by_cached_key(|(order, phrase)| (*order, phrase.place.clone()));
+    all.into_iter().map(|(_, phrase)| phrase).collect()
+}
+
+/// The phrases with one keyword, and for each the order of its topic, its keyword and its part of the topic.
+fn of<S: StepConstructor<World> + Collect>(keyword: &'static str, order: usize) -> impl Iterator<Item = ([usize; 3], Phrase)> {
+    inventory::iter::<S>.into_iter().map(move |step| {
+        let (location, regex, _) = step.inner();
+        let expression = readable(regex().as_str());
+        let place =
+            Place { file: Arc::new(PathBuf::from(location.path)), line: u64::from(location.line), column: u64::from(location.column) };
+        let explanation = super::advice::split(doc_comment(location)).0;
+        let (topic, part) = topics::position(&expression, &place.file);
+        let title = topics::all().nth(topic).map_or("", |(title, _)| title);
+        ([topic, order, part], Phrase { keyword, expression, explanation, topic: title, place })
+    })
+}
+
+pub(super) fn doc_comment(step: cucumber::step::Location) -> &'static str {
+    // A package that is built as a dependency has its whole path there.
+    let found = EXPLANATIONS.iter().find(|(file, line, _)| u64::from(step.line) == *line && step.path.ends_with(file));
+    found.map_or("", |(.., comment)| comment)
+}
+
+/// Turns the pattern that an expression was compiled to back into the expression.
+fn readable(pattern: &str) -> String {
+    let mut text = pattern.trim_start_matches('^').trim_end_matches('$').to_owned();
+    // A string is two alternatives, each in a group that is named after the parameter's number.
+    for parameter in 0..9 {
+        let string = format!(r#"(?:"(?P<__{parameter}_0>[^"\\]*(?:\\.[^"\\]*)*)"|'(?P<__{parameter}_1>[^'\\]*(?:\\.[^'\\]*)*)')"#);
+        text = text.replace(&string, "{string}");
+    }
+    for (pattern, name) in [(r"((?:-?\d+)|(?:\d+))", "{int}"), (r"([^\s]+)", "{word}"), ("(.*)", "{}")] {
+        text = text.replace(pattern, name);
+    }
+    for (name, pattern) in PARAMETERS {
+        text = text.replace(&format!("({pattern})"), &format!("{{{name}}}"));
+    }
+    text.replace(r"\-", "-")
+}
+
+/// The table below a phrase, its header first; each row has as many cells.
+pub(crate) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
+    let table = step.table.as_ref().ok_or_else(|| Failure::broken("this step needs a table"))?;
+    match table.rows.iter().find(|row| row.len() != table.rows[0].len()) {
+        Some(row) => Err(Failure::broken(format!("a row of the table has another number of cells than its header: {}", row.join(" | ")))),
+        None => Ok(table.rows.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_phrase_shows_a_pattern() {
+        let all = phrases();
+        assert!(!all.is_empty());
+        for phrase in all {
+            assert!(!phrase.expression.contains(['\\', '[', '?', '*']), "{} at {}", phrase.expression, phrase.place);
+        }
+    }
+
+    #[test]
+    fn every_phrase_has_a_topic_and_is_explained_in_one_line() {
+        for Phrase { expression, explanation, topic, place, .. } in phrases() {
+            assert!(!topic.is_empty(), "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics of its system");
+            assert!(explanation.ends_with('.'), "{place}: say in a sentence above the function what {expression:?} does");
+            assert!(explanation.chars().count() <= 140, "{place}: explain {expression:?} in one line");
+            assert_ne!(words(explanation), words(&expression), "{place}: the explanation only repeats the phrase");
+        }
+    }
+
+    fn words(text: &str) -> String {
+        text.to_lowercase().trim_end_matches('.').to_owned()
+    }
+}

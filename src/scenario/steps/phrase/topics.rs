@@ -1,0 +1,119 @@
+//! What phrases are about, in the order in which the author of a feature needs them.
+
+use crate::plan::built_in::{BuiltIn, Topic};
+use std::path::Path;
+
+/// Titles, and what belongs to each: a phrase, or a file or folder in a folder `steps`. A phrase that is named does not follow its file.
+static GENERAL: &[Topic] = &[
+    (
+        "Start",
+        &["Redis runs", "Redis {string} runs", "Redis runs with these settings", "Redis runs from the variant {string}", "the manifests"],
+    ),
+    (
+        "Data",
+        &[
+            "clients have written {data}",
+            "clients keep writing {data}",
+            "{amount} acknowledged writes are lost",
+            "at most {duration} of acknowledged writes are lost",
+            "the outage lasts at most {duration}",
+        ],
+    ),
+    (
+        "Faults",
+        &[
+            "{victim} is {fault}",
+            "the node of {victim} is drained",
+            "the node of {victim} is lost",
+            "Redis refuses connections for {duration}",
+            "the fault lasts for {duration}",
+            "the fault is healed",
+            "Redis is rolled out",
+            "{string} happens to it",
+        ],
+    ),
+    (
+        "Recovery",
+        &[
+            "Redis recovers within {duration}",
+            "Redis is ready within {duration}",
+            "another Redis is master within {duration}",
+            "the master stays the same for {duration}",
+        ],
+    ),
+    ("Checks", &["checks.rs", "recommendations.rs"]),
+    (
+        "Your application",
+        &[
+            "every application reaches Redis",
+            "Redis is used as a {use}",
+            "application/workloads.rs",
+            "the workload {string} listens again within {duration}",
+            "{word} {string} is sent to the Service {string}",
+            "the command {string} is run in the workload {string}",
+            "the answer is a success",
+            "the answer contains {string}",
+        ],
+    ),
+    ("More about your application", &["Redis comes back empty", "survival/workers.rs", "application/"]),
+    (
+        "More ways to start Redis",
+        &[
+            "Redis runs from the variant {string} with these settings",
+            "the manifests are applied",
+            "the variant {string} is applied",
+            "the manifests are applied with these settings",
+            "clients reach Redis through a Service",
+        ],
+    ),
+    ("More about data", &["data.rs"]),
+    ("Events as `verify PATH` judges them", &["survival/"]),
+    ("Rollouts, nodes and evictions", &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "faults/placement.rs"]),
+    (
+        "Probes and outages",
+        &["Redis is away", "Redis is there again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],
+    ),
+    ("Master, replicas and Sentinels", &["redis/sentinels.rs"]),
+    ("Failover", &["faults/failover.rs"]),
+    ("Network faults between Redis and Sentinels", &["faults/partition.rs"]),
+    ("The running Redis: settings, files and process", &["users are kept apart", "redis/mod.rs"]),
+    ("Memory and configuration", &["memory limits are enforced", "redis/memory.rs", "redis/settings.rs"]),
+    (
+        "Volume claims and storage classes",
+        &[
+            "manifests/cluster.rs",
+            "manifests/claims.rs",
+            "the Redis pod waits for its claim",
+            "each Redis has a claim of its own for {string} in the class {string}",
+            "each Redis has the claim that it had",
+        ],
+    ),
+    (
+        "Contents of the manifests",
+        &["manifests/mod.rs", "manifests/pods.rs", "manifests/exposure.rs", "manifests/secrets.rs", "manifests/kustomization.rs"],
+    ),
+    ("Passwords, TLS and network policies", &["access/passwords.rs", "access/tls.rs", "access/visitors.rs", "access/peers.rs"]),
+    ("Runbooks and documented commands", &["runbook/mod.rs", "runbook/"]),
+    ("Metrics, alerts and dashboards", &["monitoring.rs"]),
+];
+
+/// The general topics, those of the built-in systems, and the aliases.
+pub(super) fn all() -> impl Iterator<Item = Topic> {
+    const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
+    GENERAL.iter().chain(BuiltIn::ALL.iter().flat_map(|system| system.topics)).copied().chain([ALIASES])
+}
+
+/// The first topics are the vocabulary.
+#[cfg(test)]
+pub(super) const VOCABULARY: usize = 6;
+
+/// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics where it has none.
+pub(super) fn position(expression: &str, file: &Path) -> (usize, usize) {
+    let file = file.to_string_lossy();
+    let names = ["/steps/", "/systems/"].map(|folder| file.rsplit_once(folder).map_or("", |(_, name)| name));
+    let parts = || all().enumerate().flat_map(|(topic, (_, parts))| parts.iter().enumerate().map(move |(at, part)| (topic, at, *part)));
+    let named = parts().find(|(.., part)| *part == expression);
+    named
+        .or_else(|| parts().find(|(.., part)| names.iter().any(|name| name.starts_with(part))))
+        .map_or((all().count(), 0), |(topic, at, _)| (topic, at))
+}

@@ -1,0 +1,60 @@
+//! Checks that go beyond what a document promises. If one fails, its scenario passes with a warning.
+
+use crate::{
+    scenario::steps::{Circumstance, Failure, Step, World},
+    verdict::{Outcome, finding::Finding},
+};
+use cucumber::{
+    gherkin::{self, StepType},
+    given, then,
+};
+
+/// The warnings of a scenario.
+#[derive(Debug, Default)]
+pub(in crate::scenario::steps) struct Recommendations {
+    /// The remaining steps are recommendations.
+    active: bool,
+    follows_a_check: bool,
+    warnings: Vec<Finding>,
+}
+
+impl World {
+    /// Turns a violation into a warning, and a skipped check into a note. Other failures are returned.
+    pub(crate) fn warn(&mut self, failure: Failure) -> Step {
+        match failure.clone().at(String::new()) {
+            Outcome::Failed { message, .. } => {
+                self.recommendations.warnings.push(self.advice(&failure).into_warning(&self.stage.case, &message));
+            }
+            Outcome::Skipped { reason } => self.stage.note(format!("a recommendation was not tested: {reason}")),
+            _ => return Err(failure),
+        }
+        Ok(())
+    }
+
+    /// Makes a warning of the failure of a recommended step. Under a mutant it stays a failure, which kills the mutant.
+    pub(crate) fn warn_if_recommended(&mut self, failure: Failure) -> Step {
+        if !self.recommendations.active || self.stage.case.mutant.is_some() {
+            return Err(failure);
+        }
+        if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {
+            return Err(failure.blocked());
+        }
+        // A scenario that has checked nothing must not pass because its setup was skipped.
+        let is_excused = failure.is_violation() || self.recommendations.follows_a_check;
+        if is_excused { self.warn(failure) } else { Err(failure) }
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<Finding> {
+        self.recommendations.warnings.clone()
+    }
+}
+
+/// If a later step of the scenario fails, that is a warning and no violation.
+#[given("the rest is only recommended")]
+#[then("the rest is only recommended")]
+fn the_rest_is_recommended(world: &mut World, step: &gherkin::Step) {
+    let mut earlier = world.stage.case.scenario.steps.iter().take_while(|other| other.position != step.position);
+    // The built-in guarantees have other scenarios that check them.
+    world.recommendations.follows_a_check = world.stage.case.is_built_in() || earlier.any(|other| other.ty == StepType::Then);
+    world.recommendations.active = true;
+}

@@ -1,0 +1,417 @@
+//! Steps about Redis itself: that it runs, what it answers, under which user.
+
+pub(crate) mod memory;
+pub(super) mod sentinels;
+pub(super) mod settings;
+
+use crate::{
+    base::wait::{Look, Until},
+    manifest::{json, roles::Data},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{live::volume_at, names},
+    },
+    survival::{
+        replies,
+        traffic::{Answer, Endpoint},
+        wordings::Logged,
+    },
+    targets::Target,
+    verdict::REFUTED,
+};
+use cucumber::{given, then, when};
+use serde_json::Value;
+use std::time::Duration;
+
+impl World {
+    /// Waits until a number in the master's `INFO` fits.
+    pub(crate) async fn await_info(&mut self, limit: Duration, what: &str, name: &str, fits: impl Fn(u64) -> bool) -> Step {
+        let (endpoint, client) = (self.endpoint(0).await?, self.client().await?);
+        let poll = || async {
+            let reply = client.command(&endpoint, &["INFO"]).await?;
+            let info = reply.text().ok_or_else(|| Failure::broken(format!("INFO is answered with {reply}")))?;
+            let number = replies::field(&info, name).and_then(|number| number.parse().ok());
+            let number = number.ok_or_else(|| match replies::field(&info, "aof_enabled") {
+                Some("0") if name.starts_with("aof_") => Failure::absent("the append-only file is off"),
+                _ => Failure::broken(format!("INFO has no {name}")),
+            })?;
+            Ok(if fits(number) { Look::Ready(()) } else { Look::NotYet(format!("{name} is {number}")) })
+        };
+        Until::within(limit).met(what, poll).await
+    }
+
+    /// One setting of the running Redis.
+    pub(super) async fn setting(&mut self, name: &str) -> Step<String> {
+        self.setting_if_known(name).await?.ok_or_else(|| Failure::violated(format!("Redis knows no setting {name}")))
+    }
+
+    /// One setting of the running Redis; `None` where its version has none of that name.
+    async fn setting_if_known(&mut self, name: &str) -> Step<Option<String>> {
+        let endpoint = self.endpoint(0).await?;
+        let reply = self.reply(&endpoint, &["CONFIG", "GET", name]).await;
+        let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("the value of {name} is unknown"))))?.answer {
+            Answer::Value(value) => value.to_json(),
+            // The setting may be right or wrong.
+            Answer::Refused(reason) => {
+                return Err(Failure::broken(format!("the value of {name} is unknown, since CONFIG GET is refused: {reason}")));
+            }
+            Answer::Unknown(reason) => return Err(Failure::violated(format!("CONFIG GET {name} gets no answer: {reason}"))),
+        };
+        match answer.as_array().map(Vec::as_slice) {
+            Some([]) => Ok(None),
+            Some([_, Value::String(value)]) => Ok(Some(value.clone())),
+            _ => Err(Failure::violated(format!("Redis answers CONFIG GET {name} with something else than its value"))),
+        }
+    }
+}
+
+/// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
+#[given("Redis runs")]
+pub(super) async fn redis_runs(world: &mut World) -> Step {
+    let set = world.stage.take_set(".").await?;
+    world.stage.apply(&set.objects).await?;
+    world.redis_becomes_ready(None).await
+}
+
+/// The same for manifests with several Redis. Later steps speak of this workload or Compose service.
+#[given(expr = "Redis {string} runs")]
+async fn this_redis_runs(world: &mut World, name: String) -> Step {
+    let (set, roles) = (world.stage.take_set(".").await?, world.stage.roles()?);
+    let mut workloads: Vec<_> = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
+    workloads.dedup_by_key(|workload| workload.key());
+    let chosen = names::only("Redis", &name, &workloads)?.key();
+    world.stage.case.redis = roles.redis.iter().position(|redis| redis.server.id.workload == chosen);
+    world.stage.apply(&set.objects).await?;
+    world.redis_becomes_ready(None).await
+}
+
+/// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at all.
+#[when("the manifests are applied")]
+async fn the_manifests_are_applied(world: &mut World) -> Step {
+    let set = world.stage.take_set(".").await?;
+    world.stage.apply(&set.objects).await
+}
+
+/// The manifests must have a Service for Redis, and a client must get an answer through it within 10 seconds.
+/// Fix: Give Redis a Service whose `selector` matches its pods and whose `targetPort` is its port.
+#[then("clients reach Redis through a Service")]
+async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
+    let run = world.run().await?;
+    let Some(service) = run.service().await? else {
+        let (port, workload) = (run.deployment.endpoint(&run.master())?.port, &run.plan.redis.server.id.workload);
+        let seen = format!("no Service leads to port {port} of {workload}: its selector or its target port leads elsewhere");
+        let service = crate::manifest::ObjectKey { kind: "Service".into(), ..workload.clone() };
+        return Err(Failure::violated(seen).standing_at(world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort")));
+    };
+    world.service_answers(&run, Duration::from_secs(10)).await?;
+    world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
+    Ok(())
+}
+
+/// Compares a setting of the running Redis, such as `appendonly`, with this value.
+/// Unsafe fix: Set `{1} "{2}"`.
+#[then(expr = "Redis answers CONFIG GET {string} with {string}")]
+async fn redis_answers_config_get(world: &mut World, name: String, expected: String) -> Step {
+    let value = world.setting(&name).await?;
+    if value == expected {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("{name} is {value:?} and not {expected:?}")).pointing_to(world.stage.place_of_setting(&[&name])))
+}
+
+/// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim there.
+/// Unsafe fix: Set `dir` to the path at which the claim {1} is mounted.
+#[then(expr = "the directory in which Redis saves lies on the claim {string}")]
+async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> Step {
+    let directory = world.setting("dir").await?;
+    on_claim(world, &directory, &claim).await
+}
+
+/// Whether a path of the running Redis container lies on the claim, by the live pod's own mounts.
+async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
+    let (pod, redis) = (world.stage.redis_pod().await?, world.stage.redis()?);
+    let seen = match volume_at(&pod, &redis.container, directory) {
+        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == claim => return Ok(()),
+        Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
+        None => format!("Redis saves in {directory}, where no volume is mounted"),
+    };
+    Err(Failure::violated(seen).pointing_to(world.stage.place_of_data()))
+}
+
+/// Checks where the running Redis writes its append-only files, and that they are not empty.
+/// Unsafe fix: Set `appendonly yes`, and `dir` to the path at which the claim {1} is mounted.
+#[then(expr = "the append-only files lie on the claim {string} and hold bytes")]
+async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> Step {
+    let directory = world.setting("dir").await?;
+    let folder = world.setting("appenddirname").await?;
+    let files = format!("{directory}/{folder}");
+    on_claim(world, &files, &claim).await?;
+    let container = world.stage.redis_container().await?;
+    let listed = world.stage.ask(&container, &["sh", "-c", &format!("cat {files}/*.aof | wc -c")]).await?;
+    let bytes: u64 = listed.trim().parse().map_err(|_| Failure::broken(format!("wc answers {listed:?}")))?;
+    if bytes == 0 {
+        let failure = Failure::violated(format!("the files in {files} are empty although clients have written"));
+        return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])));
+    }
+    world.stage.note(format!("{files} holds {bytes} bytes"));
+    Ok(())
+}
+
+/// The names in Redis' data directory.
+async fn data_directory(world: &mut World) -> Step<(String, Vec<String>)> {
+    let directory = world.setting("dir").await?;
+    let container = world.stage.redis_container().await?;
+    let listed = world.stage.ask(&container, &["ls", "-A", &directory]).await?;
+    Ok((directory, listed.lines().map(ToOwned::to_owned).collect()))
+}
+
+/// A file or folder with this name must exist where the running Redis stores its data, such as `dump.rdb`.
+/// Unsafe fix: Turn on what writes {1}: `appendonly yes`, or a `save` rule.
+#[then(expr = "the data directory holds {string}")]
+async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
+    let (directory, names) = data_directory(world).await?;
+    if names.contains(&name) {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("{directory} holds {names:?} and no {name}")).pointing_to(world.stage.place_of_setting(&["appendonly"])))
+}
+
+/// No file or folder with this name may exist where the running Redis stores its data.
+/// Unsafe fix: Turn off what writes {1}, or correct the document.
+#[then(expr = "the data directory does not hold {string}")]
+async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
+    let (directory, names) = data_directory(world).await?;
+    if names.contains(&name) {
+        return Err(Failure::violated(format!("{directory} holds {}", names.join(", "))));
+    }
+    Ok(())
+}
+
+/// Redis must not have written any file there. Files from ConfigMaps and Secrets are ignored.
+/// Unsafe fix: Set `save ""` and `appendonly no`.
+#[then("the data directory is empty")]
+async fn the_data_directory_is_empty(world: &mut World) -> Step {
+    let (directory, mut names) = data_directory(world).await?;
+    let redis = world.stage.redis()?;
+    names.retain(|name| !is_shown(&redis.role.data, &format!("{}/{name}", directory.trim_end_matches('/'))));
+    if names.is_empty() {
+        return Ok(());
+    }
+    // The names show which setting wrote them.
+    let settings: &[&str] = if names.iter().any(|name| name.starts_with("appendonly")) { &["appendonly"] } else { &["save"] };
+    Err(Failure::violated(format!("{directory} holds {}", names.join(", "))).pointing_to(world.stage.place_of_setting(settings)))
+}
+
+/// Whether a path below the data directory is a file that a ConfigMap or Secret brings, or leads to one: nothing that Redis wrote.
+fn is_shown(data: &Data, path: &str) -> bool {
+    data.below.iter().any(|(mount, volume)| volume.is_read_only() && std::path::Path::new(mount).starts_with(path))
+}
+
+/// Checks the settings and the log of the previous container: Redis must have shut down without writing a snapshot.
+/// Unsafe fix: Set `save ""`, and remove `shutdown-on-sigterm`.
+#[then("the log of the ended Redis tells that it saved nothing")]
+async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
+    // The directory is gone with the container, so only the log can show a snapshot.
+    world.redis_becomes_ready(None).await?;
+    let save = world.setting("save").await?;
+    if !save.is_empty() {
+        return Err(Failure::violated(format!("save is {save:?}: at its end such a Redis saves what has changed")));
+    }
+    // From version 7 on, this setting forces a snapshot at shutdown.
+    let at_the_end = world.setting_if_known("shutdown-on-sigterm").await?.unwrap_or_default();
+    if at_the_end.split_whitespace().any(|word| word == "save") {
+        let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"));
+        return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
+    }
+    if world.run().await?.update_fault(|fault| fault.outlived_grace) {
+        world.stage.note("SIGTERM never reached it and it was killed, so that it saved nothing at its end");
+        return Ok(());
+    }
+    let (level, file) = (world.setting("loglevel").await?, world.setting("logfile").await?);
+    if !matches!(level.as_str(), "notice" | "verbose" | "debug") || !file.is_empty() {
+        let by = if file.is_empty() { format!("loglevel {level}") } else { format!("logfile {file}") };
+        world.stage.note(format!("the log has no shutdown message ({by}), so only the settings show that it saves nothing"));
+        return Ok(());
+    }
+    let container = world.stage.redis_container().await?;
+    let poll = async |target: &dyn Target| {
+        Ok(target.logs(&container, true).await.map_or_else(|error| Look::NotYet(error.to_string()), Look::Ready))
+    };
+    let log = world.stage.watch(Duration::from_secs(30), "the log of the ended Redis".into(), poll).await?;
+    let log = String::from_utf8_lossy(&log);
+    let line = shutdown_line(&log).map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["save"])))?;
+    world.stage.note(format!("its log ends with: {line}"));
+    Ok(())
+}
+
+/// The shutdown message of a Redis that saved nothing. A log without one proves nothing.
+fn shutdown_line(log: &str) -> Step<&str> {
+    let asked = log.lines().rfind(|line| Logged::Sigterm.is_in(line) || Logged::ShutdownBegins.is_in(line));
+    let Some(asked) = asked else {
+        let last = log.lines().last().unwrap_or("it is empty");
+        return Err(Failure::broken(format!("the log of the ended Redis does not speak of its end: {last}")));
+    };
+    match log.lines().find(|line| Logged::FinalSave.is_in(line) || Logged::Saved.is_in(line)) {
+        Some(line) => Err(Failure::violated(format!("at its end Redis saved: {line}"))),
+        None => Ok(asked),
+    }
+}
+
+/// Reads the user id of the running Redis process, such as 999.
+/// Fix: Set `runAsUser: {1}`. Existing data files must be writable for that user.
+#[then(expr = "the process of Redis runs as user {int}")]
+async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
+    let status = process_status(world).await?;
+    let users: Vec<&str> = field(&status, "Uid:").split_whitespace().collect();
+    if users.iter().all(|found| *found == user.to_string()) && !users.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("it runs with the user ids {} (real, effective, saved, file system)", users.join(", ")))
+        .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")))
+}
+
+/// The running Redis process must have the flag `NoNewPrivs`, which `allowPrivilegeEscalation: false` sets.
+/// Fix: Set `allowPrivilegeEscalation: false`.
+#[then("it cannot gain privileges")]
+async fn it_cannot_gain_privileges(world: &mut World) -> Step {
+    let status = process_status(world).await?;
+    let found = field(&status, "NoNewPrivs:");
+    if found == "1" {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("NoNewPrivs is {found}"))
+        .pointing_to(world.stage.place_of_field("/securityContext/allowPrivilegeEscalation")))
+}
+
+/// The status of the process of Redis in its container: the first one, or one that a script has started.
+async fn process_status(world: &mut World) -> Step<String> {
+    let container = world.stage.redis_container().await?;
+    // A process may exit before its status is read.
+    let all = world.stage.ask(&container, &["sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null || true"]).await?;
+    only_redis(&all).map_err(|why| Failure::broken(format!("{why} in {container}")))
+}
+
+/// The one status of a Redis server among those of all processes.
+fn only_redis(all: &str) -> Result<String, String> {
+    let statuses = || all.split("Name:\t").skip(1).map(|status| (status.lines().next().unwrap_or_default(), status));
+    // While it saves, Redis has a child with the same name. The first one is the server.
+    let server = statuses().find(|(name, _)| matches!(*name, "redis-server" | "valkey-server" | "keydb-server"));
+    let names = || statuses().map(|(name, _)| name).collect::<Vec<_>>().join(", ");
+    server.map(|(_, status)| status.to_owned()).ok_or_else(|| format!("no process is a Redis server, there are {}", names()))
+}
+
+fn field<'text>(status: &'text str, name: &str) -> &'text str {
+    status.lines().find_map(|line| line.strip_prefix(name)).map_or("", str::trim)
+}
+
+/// Connects from another pod to this host name and port, such as a Service with or without its namespace.
+/// Fix: Name the Service and its namespace so that {1} resolves, and let its port {2} lead to Redis.
+#[then(expr = "PING from a client pod to {string} port {int} is answered with PONG")]
+async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
+    let endpoint = world.endpoint(0).await?.at(host, port);
+    ping(world, &endpoint).await
+}
+
+/// Connects from another pod to the address that an earlier step read from a Secret.
+/// Fix: Use the same name and port in the Secret's address and in the Service of Redis.
+#[then("PING from a client pod to that address is answered with PONG")]
+async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
+    let address = world.data.address.clone().ok_or_else(|| Failure::broken("no earlier step named an address"))?;
+    let endpoint: Endpoint = address.parse().map_err(|error| Failure::violated(format!("the address is none: {error}")))?;
+    ping(world, &endpoint).await
+}
+
+async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
+    let client = world.client().await?;
+    let reply = client.command(endpoint, &["PING"]).await?;
+    let place =
+        world.stage.place_around(|redis| redis.role.server.services.iter().map(|port| port.key.clone()).collect(), "/metadata/name");
+    let failure = Failure::violated(format!("PING to {}:{} is answered with {reply}", endpoint.host, endpoint.port));
+    if reply.is_pong() { Ok(()) } else { Err(failure.pointing_to(place)) }
+}
+
+/// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it must start instead.
+#[then("Redis may not write and does not start, unless its manifests let it write to a volume of root's")]
+async fn redis_may_not_write(world: &mut World) -> Step {
+    if may_write_to_a_volume_of_roots(world)? {
+        world.redis_becomes_ready(None).await?;
+        world.stage.note("the document's change alone is enough here: root or a group of the pod may write to a fresh volume");
+        return Ok(());
+    }
+    // A Redis with a log file of its own shows no reason.
+    let has_log_file = world.stage.redis()?.role.server.config.value("logfile").is_some_and(|file| !file.is_empty());
+    world.redis_ends_with(if has_log_file { "" } else { "Permission denied" }).await?;
+    world.stage.note(format!("{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a new volume"));
+    Ok(())
+}
+
+/// Ends a scenario that shows a claim of the document to be wrong. The report lists this text in a section of its own.
+#[then(expr = "this refutes the document: {string}")]
+async fn this_refutes_the_document(world: &mut World, finding: String) -> Step {
+    world.stage.note(format!("{REFUTED}{finding}"));
+    Ok(())
+}
+
+/// Whether a volume whose directory belongs to root can be written: by root itself, or by the pod's group for volumes.
+fn may_write_to_a_volume_of_roots(world: &World) -> Step<bool> {
+    let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
+    let pod = format!("{}/spec/securityContext", redis.template);
+    let of_pod = |field: &str| object.json.pointer(&format!("{pod}/{field}")).and_then(Value::as_u64);
+    let own = object.json.pointer(&format!("{}/securityContext/runAsUser", redis.container_pointer())).and_then(Value::as_u64);
+    let user = own.or_else(|| of_pod("runAsUser"));
+    Ok(of_pod("fsGroup").is_some() || user.is_none_or(|user| user == 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verdict::Outcome;
+
+    const SHELL: &str = "Name:\tsh\nUid:\t0\t0\t0\t0\n";
+    const SERVER: &str = "Name:\tredis-server\nUid:\t999\t999\t999\t999\nNoNewPrivs:\t1\n";
+
+    #[test]
+    fn redis_is_found_beside_the_shell_that_started_it() {
+        let found = only_redis(&format!("{SHELL}{SERVER}")).expect("there is one");
+        assert_eq!((field(&found, "Uid:"), field(&found, "NoNewPrivs:")), ("999\t999\t999\t999", "1"));
+        let without = only_redis(SHELL).expect_err("there is none");
+        assert!(without.contains("sh"), "{without}");
+    }
+
+    #[rstest::rstest]
+    #[case::nothing("1:M * Received SIGTERM scheduling shutdown...\n1:M # Redis is now ready to exit, bye bye...\n", Some(true))]
+    #[case::saved("1:M * Received SIGTERM scheduling shutdown...\n1:M * Saving the final RDB snapshot before exiting.\n", Some(false))]
+    #[case::killed("1:M * Ready to accept connections\n", None)]
+    #[case::silent("", None)]
+    fn a_log_that_does_not_speak_of_the_end_proves_nothing(#[case] log: &str, #[case] saved_nothing: Option<bool>) {
+        let found = match shutdown_line(log).map_err(|failure| failure.at(String::new())) {
+            Ok(_) => Some(true),
+            Err(Outcome::Failed { .. }) => Some(false),
+            Err(_) => None,
+        };
+        assert_eq!(found, saved_nothing);
+    }
+
+    #[test]
+    fn a_file_of_a_config_map_is_nothing_that_redis_wrote() {
+        let set = crate::manifest::ManifestSet::parse(CONFIGURED, "a.yaml").expect("manifests");
+        let data = crate::manifest::Roles::of(&set).redis.remove(0).data;
+        assert!(is_shown(&data, "/data/redis.conf") && is_shown(&data, "/data/sub"));
+        assert!(!is_shown(&data, "/data/dump.rdb") && !is_shown(&data, "/data/redis.con"));
+        assert!(!is_shown(&data, "/data/own"), "an emptyDir can be written to");
+    }
+
+    const CONFIGURED: &str = "apiVersion: v1
+kind: Pod
+metadata: { name: redis }
+spec:
+  containers:
+  - name: redis
+    image: redis:7
+    volumeMounts:
+    - { name: conf, mountPath: /data/redis.conf, subPath: redis.conf }
+    - { name: conf, mountPath: /data/sub/users.acl, subPath: users.acl }
+    - { name: own, mountPath: /data/own }
+  volumes: [{ name: conf, configMap: { name: c } }, { name: own, emptyDir: {} }]
+";
+}

@@ -1,0 +1,211 @@
+//! Steps about a master, its replicas and the Sentinels that watch them.
+
+use crate::{
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World, stage::obstacles::missing_image},
+    survival::{
+        replies,
+        run::{Goal, Run},
+        traffic::Ledger,
+        view::Monitor,
+    },
+    targets::image::Programs,
+};
+use cucumber::{given, then};
+use std::{rc::Rc, time::Duration};
+
+const NO_SENTINEL: &str = "no container runs Sentinel";
+
+/// A Sentinel publishes itself every two seconds, and asks the master for its replicas every ten; each may just have done so.
+/// Source: <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
+const SEARCH: Duration = Duration::from_secs(2 * (2 + 10));
+
+impl World {
+    /// What the Sentinels reported of the master before any fault. Steps about Sentinels start with this.
+    pub(in crate::scenario::steps) async fn monitor(&mut self) -> Step<Monitor> {
+        let roles = self.stage.roles()?;
+        let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
+        let run = self.run().await?;
+        if let Some(without) = run.plan.applied.left_out(&sentinel.workload, &sentinel.name) {
+            return Err(missing_image(without, "redis-sentinel"));
+        }
+        let before = run.observation.borrow().before.clone();
+        let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
+        match monitor {
+            Some(monitor) => Ok(monitor),
+            None => Err(self.unhealthy(&run, "no Sentinel monitors a master", before).await.pointing_to(Some(sentinel.place.clone()))),
+        }
+    }
+
+    pub(in crate::scenario::steps) async fn down_after(&mut self) -> Step<Duration> {
+        Ok(Duration::from_millis(self.monitor().await?.down_after_ms))
+    }
+
+    /// Waits until the pods have started and agree on one master. The Sentinels may still count members that are gone.
+    pub(in crate::scenario::steps) async fn agreed(&mut self) -> Step<Rc<Run>> {
+        let limit = self.stage.start_limit()? + self.down_after().await? + SEARCH;
+        let run = self.run().await?;
+        // Without a fault, the start has had that time.
+        let settling = run.await_goal(Goal::Agreed, run.has_faults().then_some(limit)).await?;
+        self.is_settled(&run, "the servers do not agree on one master", settling).await.map(|()| run)
+    }
+
+    /// The same, and each Sentinel counts exactly the members that there are.
+    async fn all_agree(&mut self) -> Step<Rc<Run>> {
+        let run = self.agreed().await?;
+        let others = |are_sentinels| (run.expected_pods(are_sentinels) as u64).saturating_sub(1);
+        let poll = || async {
+            let view = run.poll().await?;
+            let wrong = view.monitors().find(|(_, monitor)| (monitor.replicas, monitor.other_sentinels) != (others(false), others(true)));
+            Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
+                Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
+            }))
+        };
+        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(250));
+        let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
+        let change =
+            "Give each Sentinel a `sentinel myid` and an announced name that outlive its pod. After scaling down, run `SENTINEL RESET *`.";
+        counted.map_err(|late| late.standing_at(self.stage.place_of_monitor()).fixed_by(change))?;
+        Ok(run)
+    }
+
+    /// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.
+    pub(in crate::scenario::steps) async fn each_has(&mut self, run: &Run, ledger: &Ledger) -> Step {
+        let written = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
+        let poll = || async {
+            let view = run.poll().await?;
+            let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
+            Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+        };
+        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(100));
+        wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
+        let all = self.every_redis().await?;
+        for redis in &all {
+            let comparison = self.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
+            if !comparison.is_whole() {
+                return Err(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
+            }
+        }
+        self.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
+        Ok(())
+    }
+}
+
+/// Waits until there is one master with this many connected replicas, and every Sentinel knows all of them.
+/// Fix: Let all Redis and Sentinel pods reach each other on both ports, with the same password, and follow one master.
+#[given(expr = "one Redis is master and {int} follow it")]
+#[then(expr = "one Redis is master and {int} follow it")]
+async fn one_is_master(world: &mut World, replicas: u64) -> Step {
+    world.monitor().await?;
+    let asked = world.run().await?.expected_pods(false) as u64;
+    if asked != replicas + 1 {
+        let place = world.stage.redis_object()?.place_of("/spec/replicas");
+        return Err(Failure::violated_at(place, format!("{asked} Redis are asked for"))
+            .fixed_by(format!("Run {} Redis pods: set `replicas`.", replicas + 1)));
+    }
+    let seen = world.agreed().await?.view();
+    world.stage.note(seen.to_string());
+    Ok(())
+}
+
+/// Waits until all Sentinels report one master with the right number of replicas and other Sentinels.
+/// Fix: Let all Sentinels monitor one master, and reach each other at the addresses that they announce.
+#[then("every Sentinel names the same master and knows all others")]
+async fn every_sentinel_names_the_same(world: &mut World) -> Step {
+    world.all_agree().await.map(drop)
+}
+
+/// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
+/// Fix: Let a Redis that starts follow the current master, and wait for the replicas before the master is replaced.
+#[then("master and replicas have every acknowledged write")]
+async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
+    let (ledger, run) = (world.ledger().await?, world.all_agree().await?);
+    world.each_has(&run, &ledger).await
+}
+
+/// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
+#[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
+async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
+    let keys = world.in_database(0, &["DBSIZE"]).await?;
+    let keys = keys.as_u64().filter(|keys| *keys > 0).ok_or_else(|| Failure::broken(format!("its cache has {keys} keys")))?;
+    let delay = (seconds * 1_000_000 / keys).to_string();
+    // In microseconds for each key.
+    world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
+}
+
+/// The `quorum` of each Sentinel must be the smallest majority: 2 of 3, or 3 of 5.
+/// Fix: Set the last number of `sentinel monitor` to the smallest majority: 2 of 3 Sentinels, or 3 of 5.
+#[then("their quorum is a majority of the Sentinels")]
+async fn their_quorum_is_a_majority(world: &mut World) -> Step {
+    for (member, monitor) in world.all_agree().await?.view().monitors() {
+        let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
+        if quorum != all / 2 + 1 {
+            let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
+            return Err(Failure::violated(seen).pointing_to(world.stage.place_of_monitor()));
+        }
+    }
+    Ok(())
+}
+
+/// Counts the Sentinels in the manifests. Four survive no more failures than three.
+/// Fix: Set `replicas` to an odd number, at least 3.
+#[then("an odd number of Sentinels watches the master")]
+async fn an_odd_number_watches(world: &mut World) -> Step {
+    let sentinels = &world.stage.roles()?.sentinels;
+    let all: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+    if sentinels.is_empty() {
+        return Err(Failure::absent(NO_SENTINEL));
+    }
+    if !all.is_multiple_of(2) {
+        return Ok(());
+    }
+    let place = world.stage.set()?.get(&sentinels[0].server.id.workload).map(|workload| workload.place_of("/spec/replicas"));
+    Err(Failure::violated(format!("{all} Sentinels bear the loss of no more than one fewer would")).pointing_to(place))
+}
+
+/// Reads the version of every running Redis and compares it with this one, such as `7.2`.
+/// Fix: Use an image of Redis {1} or later.
+#[then(expr = "every Redis has version {string} or later")]
+async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
+    let id = world.stage.redis()?.role.server.id;
+    let image = world.stage.redis_object()?.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+    // A program of this machine may run in place of the image, with another version. One that the user chose is judged as it is.
+    let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
+    let stands_in = id.image.base() == "redis" && !is_chosen && !world.stage.applied()?.pulled.contains(&image);
+    if let Some(tag) = id.image.tag.filter(|tag| stands_in && is_before(tag, &wanted)) {
+        return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
+    }
+    let doubt = stands_in.then(|| format!("{image} was not pulled, so its version is unknown"));
+    for member in world.every_redis().await? {
+        let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
+        let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
+        let version = version.ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?.to_owned();
+        if numbers(&version) < numbers(&wanted) {
+            let place = world.stage.place_of_field("/image");
+            return Err(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).unless(doubt));
+        }
+        world.stage.note(format!("Redis {version}"));
+    }
+    Ok(())
+}
+
+/// Whether every version that the tag can mean is older: `7` means the latest 7.x.
+fn is_before(tag: &str, wanted: &str) -> bool {
+    let tag = numbers(tag.split('-').next().unwrap_or_default());
+    tag.iter().lt(numbers(wanted).iter().take(tag.len()))
+}
+
+fn numbers(version: &str) -> Vec<u64> {
+    version.split('.').map_while(|part| part.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_is_too_old_only_if_all_its_versions_are() {
+        assert!(["6", "6.2-alpine", "7.0-alpine3.20", "7.0.15"].iter().all(|tag| is_before(tag, "7.2")));
+        assert!(!["7-alpine", "7.2", "7.2.4", "8", "alpine"].iter().any(|tag| is_before(tag, "7.2")));
+    }
+}

@@ -1,0 +1,193 @@
+//! Steps about settings that a document tells to put into Redis' own configuration.
+
+use crate::{
+    base::wait::Look,
+    manifest::{ManifestSet, Quantity, roles},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{
+            live::{container_in, pods_of, restarts},
+            variants::edit::{Program, add_options},
+            workload::Redis,
+        },
+    },
+    survival::traffic::{Answer, Endpoint},
+    targets::Target,
+};
+use cucumber::{gherkin, given, then, when};
+use serde_json::Value;
+
+/// The files of all ConfigMaps.
+fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
+    let maps = set.objects.iter_mut().filter(|object| object.json["kind"] == "ConfigMap");
+    maps.filter_map(|object| object.json["data"].as_object_mut()).flat_map(|data| data.values_mut())
+}
+
+/// Puts each line in the place of the one that sets the same, in any file of a ConfigMap. A setting that no file has becomes an option.
+fn paste(set: &mut ManifestSet, text: &str) -> Step {
+    for line in text.lines().filter(|line| !line.is_empty()) {
+        let name = line.split(' ').next().unwrap_or_default();
+        let sets_it = |line: &str| line.split_whitespace().next() == Some(name);
+        let Some(file) = files(set).find(|file| file.as_str().is_some_and(|text| text.lines().any(sets_it))) else {
+            let (id, option) = (Redis::in_set(set, None)?.role.server.id, format!("--{line}"));
+            add_options(set, &id, Program::Redis, &option.split_whitespace().map(|word| word.trim_matches('"')).collect::<Vec<_>>())?;
+            continue;
+        };
+        let lines = file.as_str().unwrap_or_default().lines().map(|old| if sets_it(old) { line } else { old });
+        *file = lines.flat_map(|line| [line, "\n"]).collect::<String>().into();
+    }
+    Ok(())
+}
+
+impl World {
+    /// Applies the variant with the settings that the step quotes.
+    async fn apply_with(&mut self, name: &str, step: &gherkin::Step) -> Step {
+        let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
+        self.stage.apply_changed(name, |_, set| paste(set, text)).await
+    }
+
+    /// Waits for a Redis that has exited with this text in its log.
+    pub(in crate::scenario::steps) async fn redis_ends_with(&mut self, text: &str) -> Step {
+        let redis = self.stage.redis()?;
+        let poll = async |target: &dyn Target| {
+            let mut last = String::from("none has ended");
+            for pod in pods_of(target, &redis.workload).await?.iter().filter(|pod| restarts(pod, &redis.container) > 0) {
+                // A cluster may have removed the last container while the next one starts.
+                let log = target.logs(&container_in(pod, &redis.container), true).await;
+                last = log.map_or_else(|error| error.to_string(), |log| String::from_utf8_lossy(&log).into_owned());
+                if last.contains(text) {
+                    return Ok(Look::Ready(last.lines().rfind(|line| line.contains(text)).unwrap_or("nothing").to_owned()));
+                }
+            }
+            Ok(Look::NotYet(last))
+        };
+        let line = self.stage.watch(self.stage.start_limit()?, format!("a Redis that ends with {text:?}"), poll).await?;
+        self.stage.note(format!("Redis exits and logs {line}"));
+        Ok(())
+    }
+
+    /// A setting of this running Redis, or of its manifests if `CONFIG` is disabled; `None` if they leave the default.
+    pub(in crate::scenario::steps) async fn setting_at(&mut self, endpoint: &Endpoint, name: &str) -> Step<Option<String>> {
+        let reply = self.reply(endpoint, &["CONFIG", "GET", name]).await?;
+        let config = self.stage.redis()?.role.server.config;
+        match &reply.answer {
+            Answer::Value(value) => Ok(value.to_json()[1].as_str().map(Into::into)),
+            Answer::Refused(_) if config.unknown(name).is_none() => Ok(config.value(name).map(Into::into)),
+            Answer::Refused(_) | Answer::Unknown(_) => Err(Failure::broken(format!("CONFIG GET {name} is answered with {reply}"))),
+        }
+    }
+
+    /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
+    pub(in crate::scenario::steps) async fn confirm_settings(&mut self, settings: &[(&str, &str)]) -> Step {
+        let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
+        for member in self.every_redis().await? {
+            for (name, wanted) in settings {
+                let found = self.setting_at(&member.endpoint, name).await?.unwrap_or_else(|| "the default".into());
+                if normal(&found) != normal(wanted) {
+                    return Err(Failure::skipped(format!(
+                        "setting {name} to {wanted:?} had no effect: {} runs with {found:?}",
+                        member.name
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for Redis and confirms the memory settings that the step quotes. Redis reports many others in another form.
+    async fn runs_with_settings(&mut self, step: &gherkin::Step) -> Step {
+        self.redis_becomes_ready(None).await?;
+        self.confirm_variant().await?;
+        let lines = step.docstring.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
+        let memory = lines.filter(|(name, _)| name.starts_with("maxmemory")).map(|(name, value)| (name, value.trim_matches([' ', '"'])));
+        self.confirm_settings(&memory.collect::<Vec<_>>()).await
+    }
+}
+
+/// Replaces lines of the Redis configuration by those below the step and applies the manifests, without waiting for Redis.
+#[when("the manifests are applied with these settings")]
+async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
+    world.apply_with(".", step).await
+}
+
+/// Replaces lines of the Redis configuration by those below the step and waits until Redis is ready.
+#[given("Redis runs with these settings")]
+async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
+    world.apply_with(".", step).await?;
+    world.runs_with_settings(step).await
+}
+
+/// Applies this overlay with the configuration lines below the step and waits until Redis is ready.
+#[given(expr = "Redis runs from the variant {string} with these settings")]
+async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {
+    world.apply_with(&variant, step).await?;
+    world.runs_with_settings(step).await
+}
+
+/// Redis must reject this line of its configuration and stop.
+#[then(expr = "Redis does not start, and names the line {string}")]
+async fn redis_does_not_start(world: &mut World, line: String) -> Step {
+    world.redis_ends_with(&format!(">>> '{line}'")).await
+}
+
+/// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
+/// Unsafe fix: Set `maxmemory`, and the memory limit to {1} percent of it.
+#[then(expr = "its container may have {int} percent of maxmemory")]
+async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
+    let (object, redis, place) =
+        (world.stage.redis_object()?, world.stage.redis()?, world.stage.place_of_field("/resources/limits/memory"));
+    let limit = object.json.pointer(&format!("{}/resources/limits/memory", redis.container_pointer()));
+    let limit = limit.and_then(Quantity::of_limit).map(Quantity::units);
+    let most: Option<u64> = world.setting("maxmemory").await?.parse().ok().filter(|most| *most > 0);
+    let (Some(limit), Some(most)) = (limit, most) else {
+        return Err(Failure::violated("its memory is not limited, or its data is not").pointing_to(place));
+    };
+    match limit * 100 / most {
+        same if same == percent => Ok(()),
+        other => Err(Failure::violated(format!("it may have {other} percent")).pointing_to(place)),
+    }
+}
+
+/// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is killed before it evicts keys.
+/// Unsafe fix: Set `maxmemory`, and the memory limit to at least 1.5 times as much.
+#[then("maxmemory is below the memory limit of its container")]
+async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
+    let (object, redis, endpoint) = (world.stage.redis_object()?, world.stage.redis()?, world.endpoint(0).await?);
+    let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
+    let Some(limit) = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units) else {
+        world.stage.note("the container has no memory limit");
+        return Ok(());
+    };
+    match world.setting_at(&endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes).unwrap_or(0) {
+        most if (1..limit).contains(&most) => Ok(()),
+        most => {
+            Err(Failure::violated_at(object.place_of(&pointer), format!("maxmemory is {most}, and the container's limit is {limit} bytes")))
+        }
+    }
+}
+
+/// One of the `save` rules of the running Redis must fire by then. It may have other rules too.
+/// Fix: Add `save {1} {2}`.
+#[then(expr = "Redis takes a snapshot after {int} seconds if {int} keys changed")]
+async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -> Step {
+    let save = world.setting("save").await?;
+    let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
+    if numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes) {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("save is {save:?}")).pointing_to(world.stage.place_of_setting(&["save"])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_takes_the_place_of_the_one_that_sets_the_same() {
+        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { redis.conf: \"maxmemory 1gb\\nmaxmemory-policy noeviction\\n\" }\n";
+        let mut set = ManifestSet::parse(text, std::path::Path::new("a.yaml")).expect("manifests");
+        paste(&mut set, "\nmaxmemory 4gb  # more\n").unwrap_or_else(|failure| panic!("{failure}"));
+        assert_eq!(set.objects[0].json["data"]["redis.conf"], "maxmemory 4gb  # more\nmaxmemory-policy noeviction\n");
+        assert!(paste(&mut set, "appendonly no").is_err());
+    }
+}

@@ -1,0 +1,287 @@
+//! Steps that carry out a runbook's own words.
+
+mod procedure;
+
+use crate::{
+    base::trust,
+    manifest::{ObjectKey, Place},
+    plan::mutants::Change,
+    scenario::{
+        runbook::{Block, Document, MarkdownError, Runbook},
+        steps::{
+            Failure, Step, World,
+            stage::{Stage, obstacles::missing_image},
+            survival::unless_stalled,
+        },
+    },
+    survival::run::Run,
+    targets::{Applied, ContainerRef, Target, WithoutProgram},
+};
+use cucumber::{gherkin, given, when};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+/// The longest that one block may take: the time-outs that its own commands name stay below it.
+const LIMIT: Duration = Duration::from_secs(300);
+
+/// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
+#[given(expr = "the runbook's {string} was carried out")]
+#[when(expr = "the runbook's {string} is carried out")]
+pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> Step {
+    if !world.stands() {
+        world.stage.only_namespaces_are_there().await?;
+    }
+    let (path, text) = world.stage.tree_file("README.md").await?;
+    let document = Document::parse(&text, &path);
+    let block = document.block(&id).map_err(|error| match &error {
+        MarkdownError::NoBlock { .. } => Failure::absent(error.to_string()),
+        _ => Failure::violated(error.to_string()),
+    });
+    let mut block = block?.clone();
+    trust::admit_script(&block.text).map_err(Failure::skipped)?;
+    if let Some(mutant) = world.stage.case.mutant
+        && let Change::Runbook { block: changed, without } = mutant.change
+        && changed == id
+    {
+        block = block.skip_line(without, |line| line.contains(without)).map_err(|error| Failure::broken(error.to_string()))?;
+        world.stage.mutated = true;
+    }
+    // Files that the runbook makes stay with the evidence of this scenario and out of the user's tree.
+    let backup = world.stage.evidence().folder().join("redis-backup.rdb").display().to_string();
+    // Keys are no evidence: they go at once, and what is needed of them is in the cluster.
+    let keys = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
+    let certificates = keys.path().join("redis-tls").display().to_string();
+    let environment = [("BACKUP", backup.as_str()), ("CERTIFICATES", &certificates)];
+    world.run_block(&format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
+}
+
+/// Runs these commands of the `README.md` in a copy of the manifests, because they change files.
+#[when(expr = "the runbook's {string} is carried out in a copy of the manifests")]
+async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> Step {
+    world.stage.copy_the_tree()?;
+    the_runbook_is_carried_out(world, id).await
+}
+
+/// Runs the shell commands below the step. In them, `kubectl` works on the cluster of this scenario.
+#[when("the document's commands are carried out")]
+async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
+    let (block, line) = (world.quoted_block(step)?, step.position.line);
+    let password = match &world.engine.run {
+        Some(run) => run.deployment.endpoint(&run.master())?.password.map(|password| password.expose().to_owned()),
+        None => world.stage.redis()?.role.password.and_then(|password| password.value),
+    };
+    let password = password.as_deref().unwrap_or_default();
+    world.stage.evidence().secret(password);
+    let folder = world.stage.evidence().folder().to_owned();
+    world.run_block(&format!("the document's command of line {line}"), &block, &folder, &[("REDIS_PASSWORD", password)]).await
+}
+
+impl Stage {
+    /// Speaks from now on of what was applied, if Redis is in it: a runbook may apply a pod of its own as well.
+    async fn runs_from(&mut self, folder: &Path) -> Step {
+        let Ok(redis) = self.redis() else { return Ok(()) };
+        let set = self.set_of(folder).await?;
+        if set.get(&redis.workload).is_some() {
+            self.adopt_set(set).await?;
+        }
+        Ok(())
+    }
+}
+
+impl World {
+    /// The commands below a step.
+    fn quoted_block(&self, step: &gherkin::Step) -> Step<Block> {
+        let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
+        trust::admit_script(&text).map_err(Failure::skipped)?;
+        let line = u64::try_from(step.position.line).unwrap_or_default();
+        let place = Place { line: line + 1, column: 0, ..self.stage.case.scenario.place.clone() };
+        Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
+    }
+
+    /// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
+    /// they do, and refuses `BGSAVE` meanwhile.
+    async fn first_sync_is_over(&mut self) -> Step {
+        let run = self.steady_run().await?;
+        if run.has_faults() || run.view().replicas().next().is_none() {
+            return Ok(());
+        }
+        self.await_info(self.stage.default_timeout(), "the snapshot for the replicas", "rdb_bgsave_in_progress", |saves| saves == 0).await
+    }
+
+    /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
+    pub(super) async fn run_block(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
+        if self.engine.run.is_some() {
+            self.first_sync_is_over().await?;
+            let begin = async |run: &Run| {
+                run.begin_fault(&[run.master()], "");
+                run.update_fault(|fault| what.clone_into(&mut fault.what));
+                Ok(())
+            };
+            self.inject_with(None, begin).await?;
+        } else if self.stage.applied().is_ok() {
+            self.a_fault_begins(what);
+        }
+        let target = self.stage.target_of_runbooks().await?;
+        let block = &with_target_hosts(block, target.as_ref());
+        let runbook = Runbook::new(std::env::temp_dir()).map_err(|error| Failure::broken(error.to_string()))?;
+        let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let output =
+            runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;
+        self.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
+        if let Some(trouble) = output.trouble() {
+            return Err(Failure::broken(format!("{what} could not be tested: {trouble}")));
+        }
+        output.calls.iter().for_each(|call| self.stage.also_applied(&call.applied));
+        if output.succeeded() {
+            let applied = output.calls.iter().filter_map(|call| applied_from(&call.argv)).map(|path| directory.join(path));
+            for folder in applied.filter(|path| path.is_dir()) {
+                self.stage.runs_from(&folder).await?;
+            }
+            // What follows is due from now on.
+            self.fault.began = self.stage.applied().is_ok().then(Instant::now);
+            return Ok(());
+        }
+        if let (Some(call), Ok(redis), Ok(applied)) = (output.calls.last(), self.stage.redis(), self.stage.applied())
+            && let Some(without) = left_out_of(&call.argv, applied, &redis.workload)
+        {
+            return Err(missing_image(without, &without.container));
+        }
+        let line = output
+            .failed_line
+            .map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
+        let line = self.stage.original_place(line);
+        let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
+        let Some(run) = self.engine.run.clone() else { return Err(failed) };
+        run.poll().await?;
+        Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
+    }
+}
+
+/// The container that was not started and that a command speaks of: beside Redis by its own name (`-c exporter`), elsewhere by its workload's
+/// (`deployment/shop`, `app=shop`).
+fn left_out_of<'a>(command: &[String], applied: &'a Applied, redis: &ObjectKey) -> Option<&'a WithoutProgram> {
+    let names: Vec<&str> = command.iter().filter_map(|word| word.rsplit(['/', '=']).next()).collect();
+    let name = |without: &'a WithoutProgram| if without.owner == *redis { &without.container } else { &without.owner.name };
+    applied.without_program.iter().find(|without| names.contains(&name(without).as_str()))
+}
+
+/// The block with its hosts as they are called where it runs: a namespace may have another name there, and a certificate must have the true
+/// one. In commands `kubectl` takes the names that the manifests have.
+fn with_target_hosts(block: &Block, target: &dyn Target) -> Block {
+    let mut named = block.clone();
+    for namespace in namespaces_in_hosts(&block.text) {
+        let written = format!("any.{namespace}.svc");
+        let here = target.host(&written);
+        if let (Some(written), Some(here)) = (written.strip_prefix("any"), here.strip_prefix("any"))
+            && written != here
+            && let Ok(changed) = named.replace(written, here)
+        {
+            named = changed;
+        }
+    }
+    named
+}
+
+/// Each `aikernel` of a `redis.aikernel.svc`.
+fn namespaces_in_hosts(text: &str) -> BTreeSet<&str> {
+    let is_of_label = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
+    let label = |(end, _): (usize, &str)| text[..end].rsplit(|letter| !is_of_label(letter)).next().filter(|label| !label.is_empty());
+    text.match_indices(".svc").filter_map(label).collect()
+}
+
+/// The path of `apply -k FOLDER` or `apply -f PATH`.
+fn applied_from(words: &[String]) -> Option<&str> {
+    let at = words.iter().position(|word| matches!(word.as_str(), "-k" | "--kustomize" | "-f" | "--filename"))?;
+    words.get(at + 1).filter(|_| words[0] == "apply").map(String::as_str)
+}
+
+/// Commands run from the repository's root: the tree is `k8s/<system>` below it.
+fn runbook_root(runbook: &Path) -> PathBuf {
+    let tree = runbook.parent().unwrap_or(runbook);
+    let tree = std::fs::canonicalize(tree).unwrap_or_else(|_| tree.to_owned());
+    tree.ancestors().nth(2).map_or_else(|| tree.clone(), Path::to_path_buf)
+}
+
+/// Waits up to 20 seconds until Redis has saved all its data in a snapshot.
+#[when("the snapshot is there")]
+async fn the_snapshot_is_there(world: &mut World) -> Step {
+    world.await_info(Duration::from_secs(20), "a snapshot of all writes", "rdb_changes_since_last_save", |changes| changes == 0).await
+}
+
+/// Deletes all keys in all databases, so that a later step can restore them.
+#[when("everything is deleted by FLUSHALL")]
+async fn everything_is_deleted(world: &mut World) -> Step {
+    let deleted = world.in_database(0, &["FLUSHALL"]).await.map(drop);
+    deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))
+}
+
+/// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis loads it at its next start.
+#[when("the data is saved as the document says, deleted, and the dump is laid into the data directory")]
+async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
+    let container: ContainerRef = world.stage.redis_container().await?;
+    let directory = world.setting("dir").await?;
+    let file = world.setting("dbfilename").await?;
+    // The document's own command: where it fails the document's backup does, a folder that may not be written to among the causes.
+    let login = world.endpoint(0).await?;
+    let command =
+        format!("exec redis-cli {} \"$@\" --rdb /tmp/dump.rdb", procedure::cli_flags(&world.stage.redis()?.role.server, login.port));
+    let mut words = vec!["sh", "-c", &command, "sh", "--no-auth-warning"];
+    words.extend(login.username.iter().flat_map(|user| ["--user", user]));
+    words.extend(login.password.iter().flat_map(|password| ["-a", password.expose()]));
+    let output = world.stage.target().await?.exec(&container, &words, b"").await?;
+    if output.code != 0 {
+        let error = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
+        let root = world.stage.place_of_field("/securityContext/readOnlyRootFilesystem").filter(|_| error.contains("Read-only"));
+        return Err(Failure::violated(format!("the document's backup fails: {error}")).pointing_to(root));
+    }
+    // An empty dump would be ignored by everybody.
+    let written = world.ledger().await?.acknowledged();
+    let checked = world.stage.ask(&container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;
+    let saved = checked.lines().find_map(|line| line.split_once("] ")?.1.strip_suffix(" keys read")?.trim().parse::<usize>().ok());
+    if saved.is_none_or(|saved| saved < written) {
+        return Err(Failure::violated(format!(
+            "the dump holds {} keys of {written}",
+            saved.map_or_else(|| "unknown".into(), |saved| saved.to_string())
+        )));
+    }
+    everything_is_deleted(world).await?;
+    world.stage.ask(&container, &["cp", "/tmp/dump.rdb", &format!("{directory}/{file}")]).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_namespaces_of_hosts_are_found() {
+        let text = "N='DNS:*.redis-headless.ai-kernel.svc.cluster.local,DNS:redis.ai-kernel.svc,DNS:localhost'\nkubectl apply -f a.svc.yaml -n mcp\nx.b.svc";
+        assert_eq!(namespaces_in_hosts(text).into_iter().collect::<Vec<_>>(), ["a", "ai-kernel", "b"]);
+    }
+
+    #[rstest::rstest]
+    #[case::beside_redis("exec redis-0 -c exporter -- true", Some("exporter"))]
+    #[case::redis_itself("exec redis-0 -c redis -- true", None)]
+    #[case::the_workload_of_redis("rollout status statefulset/redis", None)]
+    #[case::another_workload("wait pod -l app=shop --for=condition=Ready", Some("web"))]
+    fn a_command_may_speak_of_a_container_that_was_not_started(#[case] command: &str, #[case] expected: Option<&str>) {
+        let key = |kind: &str, name: &str| ObjectKey { kind: kind.into(), namespace: "n".into(), name: name.into() };
+        let without = |owner, container: &str| WithoutProgram { owner, container: container.into(), image: "any:1".into(), reason: None };
+        let redis = key("StatefulSet", "redis");
+        let without_program = vec![without(redis.clone(), "exporter"), without(key("Deployment", "shop"), "web")];
+        let applied = Applied { without_program, ..Applied::default() };
+        let command: Vec<String> = command.split(' ').map(ToOwned::to_owned).collect();
+        assert_eq!(left_out_of(&command, &applied, &redis).map(|without| without.container.as_str()), expected);
+    }
+
+    #[test]
+    fn what_is_applied_is_known() {
+        let words = |line: &str| line.split(' ').map(ToOwned::to_owned).collect::<Vec<_>>();
+        assert_eq!(applied_from(&words("apply -k k8s/aikernel/overlays/tls")), Some("k8s/aikernel/overlays/tls"));
+        assert_eq!(applied_from(&words("apply -f a.yaml")), Some("a.yaml"));
+        assert_eq!(applied_from(&words("delete -k k8s/aikernel")), None);
+    }
+}

@@ -1,0 +1,126 @@
+//! Steps that run a document's own procedures on any manifests, and check the backups that they make.
+
+use crate::{
+    base::{
+        trust,
+        wait::{Look, Until},
+    },
+    manifest::roles::Server,
+    scenario::steps::{Failure, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
+    survival::traffic::Endpoint,
+    targets::{Capability, ContainerRef},
+};
+use cucumber::{gherkin, then, when};
+use serde_json::json;
+
+/// The flags with which `redis-cli` reaches a server from its own container.
+pub(super) fn cli_flags(server: &Server, port: u16) -> String {
+    let tls = server.entrance().1;
+    let authority = tls.and(server.config.value("tls-ca-cert-file")).and_then(|path| shlex::try_quote(path).ok());
+    let authority = authority.map(|path| format!(" --tls --cacert {path}"));
+    format!("-p {port}{}", authority.unwrap_or_default())
+}
+
+/// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE` and `$REDIS_POD`.
+#[when("the document's procedure is carried out")]
+async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
+    let mut block = world.quoted_block(step)?;
+    let (redis, run) = (world.stage.redis()?, world.steady_run().await?);
+    run.poll().await?;
+    let master = Instance::of(&run, &run.master())?;
+    drop(run);
+    let password = |endpoint: &Endpoint| endpoint.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default();
+    let dump = format!("{}/{}", redis.role.data.dir, redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb"));
+    let mut variables = vec![
+        ("NAMESPACE", redis.workload.namespace.clone()),
+        ("WORKLOAD", format!("{}/{}", redis.workload.kind.to_lowercase(), redis.workload.name)),
+        ("REDIS_POD", master.name.clone()),
+        ("REDIS_CONTAINER", redis.container.clone()),
+        ("REDIS_PASSWORD", password(&master.endpoint)),
+        ("DUMP", dump),
+    ];
+    let cli = |server: &Server, port, variable: &str| format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server, port));
+    block.text = block.text.replace("$REDIS_CLI", &cli(&redis.role.server, master.endpoint.port, "REDIS_PASSWORD"));
+    if block.text.contains("$SENTINEL_") {
+        variables.push(("SENTINEL_MASTER", world.monitor().await?.name));
+        let (roles, sentinels) = (world.stage.roles()?, world.every_sentinel().await?);
+        let (member, sentinel) = sentinels.first().zip(roles.sentinels.first()).ok_or_else(|| Failure::broken("no Sentinel runs"))?;
+        variables.push(("SENTINEL_POD", member.name.clone()));
+        variables.push(("SENTINEL_CONTAINER", member.container.container.clone()));
+        variables.push(("SENTINEL_PASSWORD", password(&member.endpoint)));
+        block.text = block.text.replace("$SENTINEL_CLI", &cli(&sentinel.server, member.endpoint.port, "SENTINEL_PASSWORD"));
+    }
+    world.stage.note("the procedure is the document's, with the pod names and password of these manifests");
+    let variables: Vec<(&str, &str)> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let folder = world.stage.evidence().folder().to_owned();
+    world.run_block(&format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
+}
+
+/// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
+/// Fix: Take the backup from the master, and copy it only after `LASTSAVE` has changed.
+#[then(expr = "a new Redis that loads {string} has every acknowledged write")]
+async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
+    if trust::is_confined() && file.contains('/') {
+        return Err(Failure::skipped(trust::outside_message(file.as_ref())));
+    }
+    let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
+    let backup = backup.map_err(|error| Failure::violated(format!("the backup {file} cannot be read: {error}")))?;
+    let (redis, object, target) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.target().await?);
+    let start = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server --dir /backup --protected-mode no";
+    let container = json!({
+        "name": "redis", "image": object.at(&format!("{}/image", redis.container_pointer())), "command": ["sh", "-c", start],
+        "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
+    });
+    let mut pod = lone_pod(&redis.workload.namespace, "restored-backup", &json!({}), 65534, container);
+    pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
+    target.apply(std::slice::from_ref(&pod)).await?;
+    let untried = |failure: Failure| failure.undecided_if(Some("the backup could not be tested".into()));
+    let endpoint = Endpoint::new(world.stage.address_of(&pod.key()).await.map_err(untried)?, 6379);
+    let container = ContainerRef { namespace: redis.workload.namespace, pod: pod.name().into(), container: "redis".into() };
+    let copy = format!("head -c {} > /backup/part && mv /backup/part /backup/dump.rdb", backup.len());
+    let copied = target.exec(&container, &["sh", "-c", &copy], &backup).await?;
+    if copied.code != 0 {
+        return Err(Failure::broken(format!("{file} cannot be copied to {container}: {}", String::from_utf8_lossy(&copied.stderr))));
+    }
+    let (client, ledger) = (world.client().await?, world.ledger().await?);
+    let loaded = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(format!("a new Redis to load {file}"), || async {
+        let reply = client.command(&endpoint, &["PING"]).await?;
+        Ok(if reply.is_pong() { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
+    });
+    loaded.await.map_err(untried)?;
+    let comparison = client.compare(&ledger, &endpoint).await?;
+    if !comparison.is_whole() {
+        return Err(Failure::violated(format!("the backup {file} is incomplete: {comparison}")));
+    }
+    world.stage.note(format!("a separate Redis loaded all {} acknowledged writes from the backup", ledger.acknowledged()));
+    Ok(())
+}
+
+/// Reads back all acknowledged writes after a restore.
+/// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
+/// Then run `CONFIG SET appendonly yes`.
+#[then("the restore brings back every acknowledged write")]
+async fn the_restore_works(world: &mut World) -> Step {
+    check_restore(world, Failure::violated(IGNORED)).await
+}
+
+/// For a document that gives no restore. If no write is back, the scenario is not tested; if only some are, it fails.
+/// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
+/// Then run `CONFIG SET appendonly yes`.
+#[then("the restore brings back every acknowledged write, or Redis ignores the file")]
+async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
+    let reason = format!("{IGNORED}; add your own procedures to README.md as the blocks `# runbook: backup` and `# runbook: restore`");
+    check_restore(world, Failure::unsupported(Capability::Field("restore".into()), reason)).await
+}
+
+const IGNORED: &str = "copying dump.rdb into the pod and restarting it restores nothing: Redis overwrites the file when it stops, \
+    and prefers its append-only file or its master's data when it starts";
+
+async fn check_restore(world: &mut World, if_ignored: Failure) -> Step {
+    let (_, comparison) = world.comparison().await?;
+    if comparison.is_whole() {
+        return Ok(());
+    }
+    let failure = if comparison.is_lost() { if_ignored } else { Failure::violated(format!("the restore is incomplete: {comparison}")) };
+    Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])))
+}

@@ -1,0 +1,89 @@
+//! Keeps the invented values of stand-ins from deciding a guarantee. Any password will do; a setting must be the user's.
+
+use crate::{
+    base::redact::names::{CREDENTIALS, mentions},
+    manifest::{Object, ObjectKey, Roles, Workload, roles::Variable},
+    scenario::steps::{Failure, Step, stage::Stage},
+};
+
+/// Words in the names of variables whose stand-in is the address of Redis.
+const ADDRESSES: [&str; 6] = ["URL", "URI", "HOST", "PORT", "ADDR", "ENDPOINT"];
+
+fn has_any(name: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| name.to_uppercase().contains(word))
+}
+
+fn is_of_login(name: &str) -> bool {
+    mentions(name, CREDENTIALS) || has_any(name, &["USER"])
+}
+
+/// What to do about an object that no file holds.
+pub(crate) fn supply(key: &ObjectKey) -> String {
+    format!("{key} is in no file: supply it by --with FILE")
+}
+
+impl Stage {
+    /// The stand-ins for Secrets and ConfigMaps that a workload reads.
+    pub(crate) fn stand_ins_of(&self, workload: &ObjectKey) -> Step<Vec<ObjectKey>> {
+        let missing = self.written()?.missing_for([workload.clone()]).into_iter();
+        Ok(missing.filter(|key| self.is_stand_in(key) && key.kind != "PersistentVolumeClaim").collect())
+    }
+
+    /// Skips the scenario if a variable that `matters`, given its container's name and its own, has an invented value.
+    pub(crate) fn needs_real_variables(&self, workload: &ObjectKey, matters: impl Fn(&str, &str) -> bool) -> Step {
+        let set = self.set()?;
+        for container in set.get(workload).and_then(Workload::of).iter().flat_map(Workload::containers) {
+            for Variable { name, source, .. } in set.environment(&container) {
+                if let Some((source, _)) = source.filter(|(source, _)| self.is_stand_in(source) && matters(container.name(), &name)) {
+                    return Err(Failure::absent(format!("{workload} reads {name}, and {}", supply(&source))));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Skips the scenario if the configuration of a Redis or a Sentinel is invented.
+    pub(super) fn needs_real_configuration(&mut self) -> Step {
+        for server in self.roles()?.servers() {
+            let id = &server.id;
+            if self.stand_ins_of(&id.workload)?.is_empty() {
+                continue;
+            }
+            let written = Roles::of(self.written()?.as_ref());
+            let mut missing = written.servers().filter(|written| written.id == *id).flat_map(|written| &written.config.missing);
+            if let Some((file, place)) = missing.find(|file| !server.config.missing.contains(file)) {
+                return Err(Failure::absent(format!(
+                    "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
+                )));
+            }
+            self.needs_real_variables(&id.workload, |container, name| container == id.name && !is_of_login(name))?;
+            self.doubt_settings_of(&id.workload)?;
+        }
+        Ok(())
+    }
+
+    /// Skips the scenario if an application's settings for Redis are invented, other than its address and its credentials.
+    pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
+        self.needs_real_variables(application, |_, name| has_any(name, &["REDIS"]) && !is_of_login(name) && !has_any(name, &ADDRESSES))?;
+        self.doubt_settings_of(application)
+    }
+
+    /// A workload that runs without its ConfigMap may fail for that reason.
+    fn doubt_settings_of(&mut self, workload: &ObjectKey) -> Step {
+        if let Some(settings) = self.stand_ins_of(workload)?.iter().find(|key| key.kind == "ConfigMap") {
+            self.doubt = Some(supply(settings));
+        }
+        Ok(())
+    }
+
+    /// The stand-in that may be why a workload crashes. Redis takes any password; an application may check its credentials.
+    pub(super) fn doubt_about_crash(&self, workload: &ObjectKey) -> Step<Option<String>> {
+        let (set, is_redis) = (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));
+        let is_password = |key: &ObjectKey| {
+            let entries = set.get(key).map(Object::entries).unwrap_or_default();
+            !entries.is_empty() && entries.keys().all(|name| is_of_login(name))
+        };
+        let unset = set.get(workload).and_then(|service| Some(format!("it may need the unset variables {}", service.unset_variables()?)));
+        Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply).or(unset))
+    }
+}

@@ -1,0 +1,67 @@
+//! Where in the manifests something about Redis is written.
+
+use crate::{
+    manifest::{ObjectKey, Place},
+    scenario::steps::{
+        Failure,
+        stage::{Stage, workload::Redis},
+    },
+};
+
+impl Stage {
+    /// Where the manifests decide on one of these settings: the line that sets it, else the container of Redis.
+    pub(crate) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
+        let role = self.redis().ok()?.role;
+        Some(names.iter().find_map(|name| role.server.config.setting(name)).map_or(role.server.id.place, |setting| setting.place.clone()))
+    }
+
+    /// Where the manifests say under which data directory lies what.
+    pub(crate) fn place_of_data(&self) -> Option<Place> {
+        self.redis().ok().map(|redis| redis.role.data.place)
+    }
+
+    /// The failure for lost data, with the volume or the setting that does not keep it.
+    pub(crate) fn blame_persistence(&self, failure: Failure) -> Failure {
+        match self.redis().map(|redis| redis.role) {
+            Ok(redis) if !redis.data.volume.outlives_the_pod() => {
+                failure.pointing_to(Some(redis.data.place)).unsafely_fixed_by(format!("Mount a persistent volume at {}.", redis.data.dir))
+            }
+            Ok(redis) if !redis.server.config.is_on("appendonly", false) && redis.server.config.unknown("appendonly").is_none() => {
+                let change = "Run `CONFIG SET appendonly yes` and wait for the rewrite. Then set `appendonly yes`.";
+                failure.pointing_to(self.place_of_setting(&["appendonly"])).unsafely_fixed_by(change)
+            }
+            _ => failure.pointing_to(self.place_of_data()),
+        }
+    }
+
+    /// The first line with this text in a file of a ConfigMap.
+    pub(crate) fn place_in_config_maps(&self, text: &str) -> Option<Place> {
+        self.set().ok()?.of_kind("ConfigMap").find_map(|map| {
+            map.json["data"].as_object()?.iter().find_map(|(name, content)| {
+                let (content, key) = (content.as_str()?, map.place_of(&format!("/data/{name}")));
+                let below = content.lines().position(|line| line.contains(text))? as u64 + 1;
+                Some(if content.contains('\n') { Place { line: key.line + below, column: 0, ..key } } else { key })
+            })
+        })
+    }
+
+    /// Where a field of the Redis container stands, or would.
+    pub(in crate::scenario::steps) fn place_of_field(&self, field: &str) -> Option<Place> {
+        let (object, redis) = (self.redis_object().ok()?, self.redis().ok()?);
+        Some(object.place_of(&format!("{}{field}", redis.container_pointer())))
+    }
+
+    /// The line that makes the Sentinels monitor the master, or else their container.
+    pub(in crate::scenario::steps) fn place_of_monitor(&self) -> Option<Place> {
+        let roles = self.roles().ok()?;
+        let sentinel = roles.sentinels.first()?;
+        Some(sentinel.monitors.first().map_or(&sentinel.server.id.place, |monitor| &monitor.place).clone())
+    }
+
+    /// Where a field stands of the first object that belongs to Redis in this way; its workload where there is none.
+    pub(in crate::scenario::steps) fn place_around(&self, belongs: impl Fn(&Redis) -> Vec<ObjectKey>, field: &str) -> Option<Place> {
+        let (set, redis) = (self.set().ok()?, self.redis().ok()?);
+        let object = belongs(&redis).iter().find_map(|key| set.get(key)).map(|object| object.place_of(field));
+        Some(object.unwrap_or(redis.role.server.id.place))
+    }
+}

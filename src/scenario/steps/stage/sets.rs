@@ -1,0 +1,217 @@
+//! The manifests of a scenario: as their files say, completed, and changed by a mutant.
+
+use crate::{
+    base::trust,
+    manifest::{Completed, ManifestSet, Place, Surroundings, applications::Applications, complete, compose, home, neighbourhood},
+    plan::mutants::Change,
+    scenario::{
+        case::Variant,
+        steps::{
+            Failure, Step,
+            stage::{Stage, stand_ins::StandIns},
+        },
+    },
+    targets::Capability,
+};
+use serde_json::json;
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+impl Stage {
+    /// Takes the set of that name, `.` being the system's own, changes it if the case is a mutant's, and keeps it with its stand-ins.
+    pub(crate) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+        let set = self.rendered(name).await?;
+        let written = self.mutate(set)?;
+        let written = self.with_image_volumes(written).await?;
+        let set = self.with_stand_ins(&written).await?;
+        if name == "." {
+            self.summarise_unrelated(&written)?;
+        }
+        self.record_set(set)
+    }
+
+    /// The same without stand-ins and without a cluster, for checks of the manifests alone.
+    pub(in crate::scenario::steps) async fn read_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+        let set = self.rendered(name).await?;
+        let set = self.mutate(set)?;
+        self.stand_ins = StandIns::default();
+        self.record_set(set)
+    }
+
+    /// Keeps a set that a runbook applied, with the objects of `--with` and its stand-ins.
+    pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> Step {
+        let written = self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
+        let set = self.with_stand_ins(&written).await?;
+        self.keep_set(set);
+        Ok(())
+    }
+
+    fn record_set(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+        self.evidence().manifests(&set).map_err(|error| Failure::broken(format!("{error:#}")))?;
+        for (place, remark) in &set.remarks {
+            self.case.subject.remark(format!("{place}: {remark}"));
+        }
+        self.keep_set(Arc::clone(&set));
+        Ok(set)
+    }
+
+    /// The set or variant as its files say, unless the mutant puts another in its place.
+    pub(in crate::scenario::steps) async fn rendered(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+        let mut name = name;
+        if let Some(mutant) = self.case.mutant
+            && let Change::Instead(other) = mutant.change
+        {
+            self.mutated = true;
+            name = other;
+        }
+        let subject = Arc::clone(&self.case.subject);
+        if name == "." {
+            return subject.manifests().await.map_err(|error| Failure::from(error.as_ref()));
+        }
+        match subject.variant(name).await {
+            Variant::Overlay(path, set) => {
+                self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
+                set.inspect(|set| set.teach_secrets(self.evidence().redactor())).map_err(|error| Failure::from(error.as_ref()))
+            }
+            Variant::Derived => {
+                let set = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+                let derived = crate::scenario::steps::stage::variants::derive(name, set.as_ref())?;
+                self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
+                self.runs_derived(name);
+                Ok(Arc::new(derived))
+            }
+        }
+    }
+
+    /// Takes only what Redis needs of the manifests, with stand-ins for what is in no file.
+    pub(in crate::scenario::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
+        let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let workers = self.case.subject.workers().await;
+        let set = if self.case.runs_applications() && !workers.is_empty() { Arc::new(workers.set.clone()) } else { set };
+        let left_alone = left_alone.filter(|_| workers.is_empty());
+        let set = self.mutate(set)?;
+        self.applications = Some(if self.mutated {
+            let whole = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+            Arc::new(Applications::of_set(self.mutate(whole)?.as_ref()))
+        } else {
+            self.case.subject.applications().await
+        });
+        let set = self.with_image_volumes(set).await?;
+        let completed = self.completed(&set).await?;
+        left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));
+        self.is_complete = true;
+        self.record_set(Arc::new(completed.set))
+    }
+
+    /// A set of Compose services with the volumes that their pulled images declare.
+    pub(in crate::scenario::steps) async fn with_image_volumes(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+        let mut declared = BTreeMap::new();
+        for container in set.workloads().filter(|workload| workload.object.is_of_compose()).flat_map(|workload| workload.containers()) {
+            let image = container.json["image"].as_str().unwrap_or_default();
+            declared.extend(self.target().await?.image_volumes(image).await.map(|volumes| (image.to_owned(), volumes)));
+        }
+        Ok(if declared.is_empty() { set } else { Arc::new(compose::with_image_volumes(&set, &declared)) })
+    }
+
+    /// The set with stand-ins that fit the cluster.
+    pub(in crate::scenario::steps) async fn completed(&mut self, set: &ManifestSet) -> Step<Completed> {
+        let target = self.target().await?;
+        let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
+        let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
+        Ok(complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks }))
+    }
+
+    fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+        let Some(mutant) = self.case.mutant else { return Ok(set) };
+        let Change::Objects(change) = mutant.change else { return Ok(set) };
+        let mut changed = set.as_ref().clone();
+        if change(&mut changed) {
+            self.mutated = true;
+            return Ok(Arc::new(changed));
+        }
+        Ok(set)
+    }
+
+    /// A file of the tree that the document names, as the mutant left it.
+    pub(crate) async fn tree_file(&mut self, name: &str) -> Step<(PathBuf, String)> {
+        let tree = self.copy.as_ref().map_or(&self.case.subject.system.tree, |(tree, _)| tree);
+        // The README above the manifests is about something else.
+        let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
+        let path = folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name));
+        if (name.starts_with('/') || name.contains("..")) && !trust::admits_path(&path) {
+            return Err(Failure::skipped(trust::outside_message(&path)));
+        }
+        let text = tokio::fs::read_to_string(&path).await.map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
+                Failure::absent(format!("the manifests have no file {name}"))
+            }
+            _ => Failure::violated(format!("the document names {name}, and {} cannot be read: {error}", path.display())),
+        })?;
+        self.evidence().redactor().learn_from_output(text.as_bytes());
+        // A copy is changed already.
+        let text = if self.copy.is_some() { text } else { self.as_mutated(name, text) };
+        Ok((path, text))
+    }
+
+    fn as_mutated(&mut self, name: &str, text: String) -> String {
+        if let Some(mutant) = self.case.mutant
+            && let Change::File { name: changed, from, to } = mutant.change
+            && changed == name
+            && text.contains(from)
+        {
+            self.mutated = true;
+            return text.replace(from, to);
+        }
+        text
+    }
+
+    /// From now on files of the tree are those of a copy, which a runbook may change.
+    pub(in crate::scenario::steps) fn copy_the_tree(&mut self) -> Step {
+        let broken = |error: std::io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
+        let tree = home(&self.case.subject.system.tree).canonicalize().map_err(broken)?;
+        let folder = tempfile::tempdir().map_err(broken)?;
+        // Its commands call it `k8s/<system>`.
+        let root = tree.ancestors().nth(2).unwrap_or(&tree);
+        let copied = folder.path().join(tree.strip_prefix(root).unwrap_or(&tree));
+        copy(&tree, &copied).map_err(broken)?;
+        if let Some(mutant) = self.case.mutant
+            && let Change::File { name, .. } = mutant.change
+        {
+            let file = copied.join(name);
+            let text = fs::read_to_string(&file).map_err(broken)?;
+            fs::write(&file, self.as_mutated(name, text)).map_err(broken)?;
+        }
+        self.copy = Some((copied, folder));
+        Ok(())
+    }
+
+    /// The place in the user's tree, if this one is in its copy.
+    pub(in crate::scenario::steps) fn original_place(&self, place: Place) -> Place {
+        let Some(rest) = self.copy.as_ref().and_then(|(copied, _)| place.file.strip_prefix(copied).ok()) else { return place };
+        Place { file: Arc::new(home(&self.case.subject.system.tree).join(rest)), ..place }
+    }
+
+    /// The set of a folder of the tree, as its files are now.
+    pub(in crate::scenario::steps) async fn set_of(&self, folder: &Path) -> Step<Arc<ManifestSet>> {
+        if let Some((copied, _)) = &self.copy {
+            let set = ManifestSet::load(folder).await.map_err(|error| Failure::from(&error))?;
+            // The copy is deleted before the report is read.
+            return Ok(Arc::new(set.told_below(copied, &home(&self.case.subject.system.tree))));
+        }
+        self.case.subject.render(folder).await.map_err(|error| Failure::from(error.as_ref()))
+    }
+}
+
+fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() { copy(&from, &to)? } else { fs::copy(&from, &to).map(drop)? }
+    }
+    Ok(())
+}

@@ -1,0 +1,252 @@
+//! Makes a variant that a document names out of a tree that has no such overlay: one typed change of the set.
+
+pub(in crate::scenario::steps) mod access;
+pub(in crate::scenario::steps) mod confirm;
+pub(crate) mod edit;
+
+use crate::{
+    manifest::{ManifestSet, Roles, json, roles::Volume},
+    scenario::steps::{
+        Failure, Step,
+        stage::{Stage, workload::Redis},
+    },
+};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// What makes a variant out of a set.
+type Change = fn(&mut ManifestSet) -> Step;
+
+/// Names that can be derived, and how.
+const DERIVED: &[(&str, Change)] = &[
+    ("emptydir", data_on_an_empty_dir),
+    ("fast-ssd", |set| name_class(set, "fast-ssd")),
+    ("local-path", |set| name_class(set, "local-path")),
+    ("dev", |_| Ok(())),
+    ("persistence", persist),
+    ("catalog-api", has_clients),
+];
+
+/// Variants that a start script or a probe can defeat, each with what it changes.
+const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
+    ("password", "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a password", access::require_password),
+    ("restricted", "adds a NetworkPolicy that admits the clients, unless Redis has one", access::restrict_network),
+    ("tls", "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed", access::enable_tls),
+    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set| scale(set, 5)),
+    ("single", "has 1 replica and min-replicas-to-write 0; it cannot fail over", |set| scale(set, 1).and_then(|()| configure(set, SINGLE))),
+    ("no-persistence", "turns snapshots and the append-only file off", |set| configure(set, NO_PERSISTENCE)),
+    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set| configure(set, APPENDFSYNC_ALWAYS)),
+];
+
+const SINGLE: &[(&str, &str)] = &[("min-replicas-to-write", "0")];
+/// A replica would otherwise keep the file of its first sync, and load it at its next start.
+const NO_PERSISTENCE: &[(&str, &str)] = &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
+const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
+
+/// Passes settings to Redis as its last options, which override its configuration file.
+pub(in crate::scenario::steps) fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
+    let id = Redis::in_set(set, None)?.role.server.id;
+    settings.iter().try_for_each(|(name, value)| edit::add_options(set, &id, edit::Program::Redis, &[&format!("--{name}"), value]))
+}
+
+fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
+    let id = Redis::in_set(set, None)?.role.server.id;
+    edit::field(set, &id, "/spec")?["replicas"] = json!(replicas);
+    Ok(())
+}
+
+/// The variant of the set.
+pub(in crate::scenario::steps) fn derive(name: &str, set: &ManifestSet) -> Step<ManifestSet> {
+    let mut all = DERIVED.iter().copied().chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
+    let Some((_, change)) = all.find(|(known, _)| *known == name) else {
+        return Err(Failure::absent(format!("the manifests have no overlay {name}")));
+    };
+    let mut derived = set.clone();
+    change(&mut derived)?;
+    Ok(derived)
+}
+
+/// The pod spec of Redis.
+fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut Value> {
+    edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template))
+}
+
+/// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none, one is mounted.
+fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
+    let redis = Redis::in_set(set, None)?;
+    let (id, data) = (&redis.role.server.id, &redis.role.data);
+    if matches!(data.volume, Volume::Container | Volume::Unknown { .. }) {
+        return mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} }));
+    }
+    let name = edit::field(set, id, &data.mount)?["name"].clone();
+    if let Some(templates) = edit::field(set, id, "/spec")?.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut) {
+        templates.retain(|template| template["metadata"]["name"] != name);
+    }
+    if !matches!(data.volume, Volume::EmptyDir { .. }) {
+        edit::put(&mut pod_spec(set, &redis)?["volumes"], json!({ "name": name, "emptyDir": {} }));
+    }
+    Ok(())
+}
+
+fn name_class(set: &mut ManifestSet, class: &str) -> Step {
+    let redis = Redis::in_set(set, None)?;
+    let claim = set
+        .objects
+        .iter_mut()
+        .filter(|object| object.kind() == "PersistentVolumeClaim" && object.namespace() == redis.workload.namespace)
+        .find(|object| redis.claim().is_none_or(|name| object.name() == name))
+        .ok_or_else(|| Failure::violated_at(redis.role.data.place.clone(), "the set has no claim whose class could be named"))?;
+    claim.json["spec"]["storageClassName"] = json!(class);
+    Ok(())
+}
+
+/// The document's one change, with what it needs to work: a group that may write, and never two Redis on one claim.
+fn persist(set: &mut ManifestSet) -> Step {
+    persist_literally(set)?;
+    let redis = Redis::in_set(set, None)?;
+    pod_spec(set, &redis)?["securityContext"]["fsGroup"] = json!(1000);
+    if redis.workload.kind == "Deployment" {
+        edit::field(set, &redis.role.server.id, "/spec")?["strategy"] = json!({ "type": "Recreate" });
+    }
+    Ok(())
+}
+
+/// A tree without an overlay for them may have clients of its own.
+fn has_clients(set: &mut ManifestSet) -> Step {
+    if Roles::of(set).clients.iter().any(|client| !client.ends) {
+        return Ok(());
+    }
+    Err(Failure::absent("no workload connects to this Redis: the cache has no client"))
+}
+
+/// Mounts a volume at the data directory of Redis, in place of what is mounted there.
+fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
+    let (id, directory) = (&redis.role.server.id, redis.role.data.dir.as_str());
+    let mounts = &mut edit::field(set, id, &id.pointer)?["volumeMounts"];
+    if let Some(mounts) = mounts.as_array_mut() {
+        mounts.retain(|mount| json::text(mount, "/mountPath").trim_end_matches('/') != directory);
+    }
+    edit::put(mounts, json!({ "name": volume["name"], "mountPath": directory }));
+    edit::put(&mut pod_spec(set, redis)?["volumes"], volume);
+    Ok(())
+}
+
+/// The document's one change and nothing else: `--appendonly yes` and a claim.
+pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
+    let redis = Redis::in_set(set, None)?;
+    mount(set, &redis, json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } }))?;
+    configure(set, &[("appendonly", "yes")])?;
+    set.add(json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": { "name": "redis-data", "namespace": redis.workload.namespace },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    }));
+    Ok(())
+}
+
+impl Stage {
+    /// Applies the variant with this name after one more change. Later steps see the changed manifests.
+    pub(in crate::scenario::steps) async fn apply_changed(
+        &mut self,
+        name: &str,
+        change: impl FnOnce(&Self, &mut ManifestSet) -> Step,
+    ) -> Step {
+        let mut set = self.take_set(name).await?.as_ref().clone();
+        change(self, &mut set)?;
+        let set = Arc::new(set);
+        self.keep_set(Arc::clone(&set));
+        self.apply(&set.objects).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Redis with a claim for backups before the one for its data.
+    const TWO_CLAIMS: &str = "apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: backup, namespace: a }
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: data, namespace: a }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: redis, namespace: a }
+spec:
+  selector: { matchLabels: { app: redis } }
+  template:
+    metadata: { labels: { app: redis } }
+    spec:
+      containers:
+        - { name: redis, image: 'redis:7', volumeMounts: [{ name: b, mountPath: /backup }, { name: d, mountPath: /data }] }
+      volumes:
+        - { name: b, persistentVolumeClaim: { claimName: backup } }
+        - { name: d, persistentVolumeClaim: { claimName: data } }
+";
+
+    fn derived(name: &str) -> ManifestSet {
+        let set = ManifestSet::parse(TWO_CLAIMS, std::path::Path::new("a.yaml")).expect("manifests");
+        derive(name, &set).unwrap_or_else(|failure| panic!("{failure}"))
+    }
+
+    #[test]
+    fn a_class_is_named_for_the_claim_under_the_data() {
+        let set = derived("fast-ssd");
+        let class = |at: usize| set.objects[at].json["spec"]["storageClassName"].clone();
+        assert_eq!((class(0), class(1)), (Value::Null, json!("fast-ssd")));
+    }
+
+    #[test]
+    fn the_claim_under_the_data_becomes_an_empty_dir_and_no_other() {
+        let volumes = derived("emptydir").objects[2].json["spec"]["template"]["spec"]["volumes"].clone();
+        assert_eq!(volumes[1], json!({ "name": "d", "emptyDir": {} }));
+        assert_eq!(volumes[0]["persistentVolumeClaim"]["claimName"], "backup");
+    }
+
+    #[rstest::rstest]
+    #[case::of_the_node("{ name: d, hostPath: { path: /var/lib/redis } }")]
+    #[case::of_a_server("{ name: d, nfs: { server: a, path: /b } }")]
+    fn whatever_holds_the_data_becomes_an_empty_dir(#[case] volume: &str) {
+        let text = TWO_CLAIMS.replace("{ name: d, persistentVolumeClaim: { claimName: data } }", volume);
+        let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
+        let derived = derive("emptydir", &set).unwrap_or_else(|failure| panic!("{failure}"));
+        assert_eq!(derived.objects[2].json["spec"]["template"]["spec"]["volumes"][1], json!({ "name": "d", "emptyDir": {} }));
+    }
+
+    #[test]
+    fn where_nothing_holds_the_data_an_empty_dir_does() {
+        let text = TWO_CLAIMS.replace("mountPath: /data", "mountPath: /elsewhere");
+        let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
+        let derived = derive("emptydir", &set).unwrap_or_else(|failure| panic!("{failure}"));
+        let data = crate::manifest::Roles::of(&derived).redis.remove(0).data;
+        assert_eq!((data.dir.as_str(), data.volume), ("/data", Volume::EmptyDir { memory: false }));
+    }
+
+    #[rstest::rstest]
+    #[case("no-persistence", "appendonly", "no")]
+    #[case("no-persistence", "save", "")]
+    #[case("appendfsync-always", "appendfsync", "always")]
+    #[case("single", "min-replicas-to-write", "0")]
+    #[case("tls", "tls-port", "6379")]
+    #[tokio::test]
+    async fn a_setting_reaches_redis_through_a_script_in_a_config_map(#[case] name: &str, #[case] setting: &str, #[case] value: &str) {
+        let tree = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/independent/aikernel/infrastructure/kubernetes/redis");
+        let set = ManifestSet::load(std::path::Path::new(tree)).await.expect("manifests");
+        let roles = Roles::of(&derive(name, &set).expect("a variant"));
+        assert_eq!(roles.redis[0].server.config.value(setting), Some(value));
+        assert_ne!(roles.sentinels[0].server.config.value(setting), Some(value));
+    }
+
+    #[test]
+    fn persistence_takes_the_place_of_what_held_the_data() {
+        let set = derived("persistence");
+        let container = &set.objects[2].json["spec"]["template"]["spec"]["containers"][0];
+        let mounts: Vec<&str> =
+            container["volumeMounts"].as_array().into_iter().flatten().filter_map(|mount| mount["name"].as_str()).collect();
+        assert_eq!(mounts, ["b", "redis-data"]);
+        assert_eq!(container["args"], json!(["--appendonly", "yes"]));
+    }
+}

@@ -1,0 +1,48 @@
+//! Steps about the applications of a Redis: their connections, and what they use it for.
+
+use crate::{
+    manifest::Index,
+    rules,
+    rules::Facts,
+    scenario::steps::{Failure, Step, World, words},
+    survival::{Severity, observation::Reach},
+};
+use cucumber::{given, then};
+
+/// States the use for this scenario. It decides what later steps find.
+#[given(expr = "Redis is used as a {use}")]
+async fn redis_is_used_as(world: &mut World, kind: words::Use) {
+    world.stage.stated_use = Some(kind.0);
+}
+
+/// Connects as each application of the manifests is configured to: with its address, its login and its labels.
+#[then("every application reaches Redis")]
+async fn every_application_reaches_redis(world: &mut World) -> Step {
+    let run = world.recovered_run().await?;
+    if run.has_faults() {
+        let settling = run.await_masters(None).await?;
+        world.is_settled(&run, "Redis has no master", settling).await?;
+    }
+    let known = run.observation.borrow().connections.len();
+    Box::pin(run.try_connections()).await?;
+    let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
+    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let (errors, warnings): (Vec<_>, Vec<_>) =
+        rules::of_connections(&facts, Some(&observation)).into_iter().partition(|finding| finding.severity == Severity::Error);
+    if let Some(first) = errors.first() {
+        return Err(Failure::violated(&first.text).with_findings(errors));
+    }
+    let attempts = &observation.connections[known..];
+    let open =
+        attempts.iter().find(|attempt| attempt.result != Reach::External && (attempt.result != Reach::Works || attempt.reason.is_some()));
+    match (warnings.first(), open) {
+        (Some(warning), _) => Err(Failure::skipped(&warning.text)),
+        (None, Some(open)) => {
+            Err(Failure::skipped(format!("{} of {}: {}", open.setting, open.clients[0], open.reason.as_deref().unwrap_or("not tested"))))
+        }
+        (None, None) if attempts.iter().all(|attempt| attempt.result == Reach::External) => {
+            Err(Failure::absent("no workload has the address of this Redis"))
+        }
+        (None, None) => Ok(()),
+    }
+}

@@ -1,0 +1,162 @@
+//! Applies what a Redis needs and hands the deployment to the engine.
+
+use crate::{
+    base::wait,
+    manifest::{Object, Roles, Workload},
+    scenario::{
+        case::FirstStart,
+        steps::{Failure, Step, World, stage::obstacles::without_redis},
+    },
+    survival::{
+        Event,
+        events::Needs,
+        run::{Plan, peers, unmet_need},
+    },
+    targets::Skip,
+    verdict::survival::Survival,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::OwnedMutexGuard;
+
+/// Each event deploys the pods again, so a larger workload would fill the machine.
+const MAX_PODS: u64 = 30;
+/// A crash loop or a refused login shows within this time. A start that takes longer is not awaited twice.
+const HEAD_START: Duration = Duration::from_secs(10);
+
+impl World {
+    pub(super) async fn deploy_needed(&mut self) -> Step {
+        let (known, lead) = self.first_start().await;
+        self.stage.take_needed().await?;
+        let Some(objects) = self.objects_to_apply().await? else { return Ok(()) };
+        if self.stage.case.injected().any(Event::changes_manifests) {
+            return self.deploy_old().await;
+        }
+        if let (FirstStart::Failed(row, message, places), Some(event)) = (known, self.stage.case.event()) {
+            self.stage.note(format!("it did not start for the event {}, whose folder has the evidence", row.event));
+            self.engine.result = Some(Survival { event, compose: self.empty_result(event, row.fate).compose, ..*row });
+            return Err(Failure::violated(message).standing_at(places));
+        }
+        let deployed = self.deploy(objects).await;
+        if let Some(mut lead) = lead {
+            // Each of these changes the result after this step.
+            let is_final = self.stage.doubt.is_none() && self.stage.refused.is_empty() && self.stage.limit_hit().await.is_none();
+            *lead = match (&deployed, &self.engine.result) {
+                (Err(failure), Some(row)) if failure.is_violation() && is_final => {
+                    FirstStart::Failed(Box::new(row.clone()), failure.to_string(), failure.places().to_vec())
+                }
+                _ => FirstStart::Done,
+            };
+        }
+        deployed
+    }
+
+    /// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event is the first.
+    async fn first_start(&self) -> (FirstStart, Option<OwnedMutexGuard<FirstStart>>) {
+        let case = &self.stage.case;
+        // The other events deploy other manifests, or on other volumes.
+        if case.mutant.is_some()
+            || case.runs_applications()
+            || case.event().is_none_or(|event| event.changes_manifests() || event.is_on_request())
+        {
+            return (FirstStart::Done, None);
+        }
+        let lock = case.subject.first_start(case.redis, case.repetition).lock_owned();
+        match wait::at_most(HEAD_START, "the deployment of the first event", lock).await {
+            Some(state) => (state.clone(), matches!(*state, FirstStart::Open).then_some(state)),
+            None => (FirstStart::Done, None),
+        }
+    }
+
+    /// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
+    pub(super) async fn objects_to_apply(&mut self) -> Step<Option<Vec<Object>>> {
+        let set = self.stage.set()?;
+        let (written, _) = self.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let roles = self.stage.roles()?;
+        if roles.redis.is_empty() {
+            return Err(Failure::skipped(without_redis(&written)));
+        }
+        let redis = self.stage.redis()?;
+        let server = &redis.role.server;
+        // An empty stand-in for a config file would decide what Redis keeps.
+        let as_written = Roles::of(&written);
+        for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
+            let same = as_written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&peer.id.workload, &peer.id.name));
+            if let Some((file, place)) = same.flat_map(|known| &known.config.missing).find(|file| !peer.config.missing.contains(file)) {
+                return Err(Failure::skipped(format!(
+                    "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
+                )));
+            }
+        }
+        let workloads = peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));
+        if let Some((place, reason)) = workloads.into_iter().find_map(Object::obstacle) {
+            return Err(Failure::skipped(reason).standing_at([place]));
+        }
+        if server.replicas == Some(0) {
+            let place = self.stage.redis_object()?.place_of("/spec/replicas");
+            return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
+        }
+        self.engine.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
+        let applications = self.stage.applications()?;
+        if self.stage.case.event().is_some_and(|event| event.spec().needs == Needs::Restore) && !applications.restores(&redis.role) {
+            self.engine.impossible = Some("no init container or Job restores a backup".into());
+        }
+        if self.engine.impossible.is_some() {
+            return Ok(None);
+        }
+        let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
+        let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
+        if self.stage.case.event().is_some() || self.stage.case.runs_applications() {
+            applications.remove_from(&mut objects);
+        }
+        if self.stage.case.runs_applications() {
+            // What only applications need starts with them.
+            objects.retain(|object| Workload::of(object).is_none() || written.get(&object.key()).is_some());
+        }
+        applications.add_surroundings(&redis.role, &mut objects);
+        for object in &mut objects {
+            let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) else { continue };
+            let (key, place) = (object.key(), object.place_of("/spec/replicas"));
+            if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
+                let reason =
+                    format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
+                return Err(Failure::skipped(reason).standing_at([place]));
+            }
+            self.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
+            object.json["spec"]["replicas"] = 1.into();
+        }
+        Ok(Some(objects))
+    }
+
+    pub(super) async fn deploy(&mut self, objects: Vec<Object>) -> Step {
+        let redis = self.stage.redis()?;
+        let target = self.stage.target().await?;
+        if !self.stage.case.subject.config.real_time {
+            target.skip_waits(Skip::ALL);
+        }
+        self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
+        self.engine.objects = objects;
+        let started = self.run().await.map(drop);
+        // Any later step of a feature may measure time.
+        if self.stage.case.event().is_none() {
+            target.skip_waits(Skip::default());
+        }
+        started
+    }
+
+    pub(in crate::scenario::steps) fn plan(&self) -> Step<Plan> {
+        let redis = self.stage.redis()?.role;
+        Ok(Plan {
+            usage: Arc::new(self.stage.usage(self.stage.applications()?.as_ref(), &redis)),
+            set: self.stage.set()?,
+            objects: self.engine.objects.clone(),
+            roles: self.stage.roles()?,
+            redis,
+            // A runbook applies its objects itself.
+            applied: self.stage.applied().cloned().unwrap_or_default(),
+            config: self.stage.case.subject.config.clone(),
+            redactor: self.stage.evidence().redactor().clone(),
+            path: self.stage.case.subject.system.manifests.clone(),
+            start_timeout: self.stage.default_timeout(),
+        })
+    }
+}

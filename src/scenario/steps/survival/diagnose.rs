@@ -1,0 +1,103 @@
+//! Gives a violated guarantee its findings, by the rules that `verify PATH` uses.
+
+use super::{judge::needs_all_tools, values};
+use crate::{
+    manifest::Index,
+    rules,
+    rules::{Diagnosis, Facts},
+    scenario::steps::{Failure, Step, World},
+    survival::{
+        Severity,
+        check::{STALLED, check},
+        observation::{Observation, Settling, WriteOutcome},
+        result::{Symptom, SymptomKind},
+        run::{Plan, Run},
+    },
+};
+
+/// A failure that came from waiting is no verdict if the machine stalled.
+pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) -> Failure {
+    failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
+}
+
+/// Whether a single Redis lost writes from before the fault, in a scenario that has only clients that keep writing.
+fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
+    let (shard, fault_ms) = (&observation.shards[shard], observation.faults.first().map_or(0, |fault| fault.at_ms));
+    observation.before.view.replicas().next().is_none()
+        && shard.acknowledged == 0
+        && shard.writes.iter().any(|writes| matches!(writes.outcome, WriteOutcome::Lost) && writes.from_ms < fault_ms)
+}
+
+impl World {
+    /// The failure for a wait that ended with problems.
+    pub(in crate::scenario::steps) async fn unhealthy(&mut self, run: &Run, what: &str, settling: Settling) -> Failure {
+        let seen: Vec<&str> = settling.problems.iter().map(|problem| problem.text.as_str()).collect();
+        let failure = Failure::violated(format!("{what}: {}", seen.join("; ")));
+        let symptoms = run.record_problems(settling);
+        self.with_findings(run, failure, symptoms).await
+    }
+
+    /// The failure for writes that were read back and are missing.
+    pub(in crate::scenario::steps) async fn lost(&mut self, run: &Run, seen: String) -> Failure {
+        let mut symptoms = check(&run.observation.borrow()).symptoms;
+        symptoms.retain(|symptom| matches!(symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. }));
+        for symptom in &mut symptoms {
+            if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
+                && lost_earlier_writes(&run.observation.borrow(), shard)
+            {
+                symptom.kind = SymptomKind::Lost { shard };
+            }
+        }
+        let failure = self.with_findings(run, Failure::violated(seen), symptoms).await;
+        self.stage.blame_persistence(failure)
+    }
+
+    /// The failure for a master that no replica replaced.
+    pub(in crate::scenario::steps) async fn not_promoted(&mut self, run: &Run, failure: Failure) -> Failure {
+        self.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
+    }
+
+    pub(super) async fn with_findings(&mut self, run: &Run, failure: Failure, symptoms: Vec<Symptom>) -> Failure {
+        if !failure.is_violation() {
+            return failure;
+        }
+        Box::pin(self.try_findings(run, failure, symptoms)).await.unwrap_or_else(|failure| failure)
+    }
+
+    /// Fails if the evidence shows that the run or a stand-in is at fault, and not the manifests.
+    async fn try_findings(&mut self, run: &Run, failure: Failure, mut symptoms: Vec<Symptom>) -> Step<Failure> {
+        run.collect_evidence().await?;
+        let crash = self.explain_crashes(run).await?;
+        let observation = run.observation.borrow().clone();
+        self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+        let is_unhealthy = symptoms.iter().any(|symptom| matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_)));
+        if is_unhealthy {
+            needs_all_tools(&observation, &run.plan)?;
+        }
+        let failure = match crash.filter(|_| is_unhealthy) {
+            Some(crash) => crash,
+            None if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => unless_stalled(run, failure),
+            None => failure,
+        };
+        // The guarantee forbids what the manifests may allow.
+        symptoms.iter_mut().for_each(|symptom| symptom.severity = Severity::Error);
+        let mut findings = self.diagnose(&run.plan, &observation, &symptoms).await.findings;
+        if let Some(doubt) = findings.iter().max_by_key(|finding| finding.severity).filter(|worst| worst.severity == Severity::Untested) {
+            return Err(Failure::skipped(&doubt.text));
+        }
+        findings.retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
+        Ok(failure.with_findings(findings))
+    }
+
+    /// What the rules make of the symptoms. Findings about a chart point at its values.
+    pub(super) async fn diagnose(&self, plan: &Plan, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
+        let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+        let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
+        let releases = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty());
+        if let Some(releases) = releases {
+            let addresses = values::addresses(plan, observation, symptoms);
+            Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
+        }
+        diagnosis
+    }
+}

@@ -1,0 +1,90 @@
+//! Deploys the old manifests for the event `upgrade`, and hands the new ones to the engine.
+
+use crate::{
+    manifest::{
+        ManifestSet, Roles,
+        applications::Applications,
+        compose::{keep_anonymous_volumes, with_claim_names_of},
+    },
+    scenario::steps::{Failure, Step, World, stage::admission::admit_clients},
+    survival::{OLD_DO_NOT_RUN, run::Run},
+    targets::{Capability, apply_accepted},
+};
+use std::{rc::Rc, sync::Arc};
+
+impl World {
+    /// Deploys the old manifests. The stage speaks of the new ones before and afterwards.
+    pub(super) async fn deploy_old(&mut self) -> Step {
+        let (subject, index) = (Arc::clone(&self.stage.case.subject), self.stage.case.redis);
+        // A mutant is a change of the subject's own manifests.
+        let old = match subject.old().await {
+            Some(old) => old,
+            None if self.stage.case.is_generic() => subject.needed().await.map(|(set, _)| set),
+            None => return Err(Failure::unsupported(Capability::Field("upgrade".into()), "name the old manifests with --from")),
+        };
+        let do_not_run = Some(crate::scenario::steps::Circumstance::OldManifestsDoNotRun);
+        let old = old.map_err(|error| Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")).due_to(do_not_run))?;
+        let (new, applications) = Box::pin(self.upgraded()).await?;
+        let new = Arc::new(keep_anonymous_volumes(&new));
+        let Some(counterpart) = old.counterpart(&new, index.unwrap_or(0)) else {
+            return Err(Failure::skipped(format!("the old manifests do not have {}", self.stage.redis()?.workload)));
+        };
+        let old = self.stage.with_image_volumes(old).await?;
+        let old = self.stage.completed(&with_claim_names_of(&new, keep_anonymous_volumes(&old))).await?.set;
+        old.teach_secrets(self.stage.evidence().redactor());
+        self.stage.keep_set(Arc::new(old));
+        self.stage.case.redis = Some(counterpart);
+        self.engine.upgraded = self.stage.roles()?.redis.get(counterpart).cloned();
+        let deployed = match self.objects_to_apply().await {
+            Ok(objects) => self.deploy(objects.unwrap_or_default()).await,
+            Err(failure) => Err(failure),
+        };
+        self.stage.keep_set(new);
+        self.stage.applications = Some(applications);
+        (self.stage.case.redis, self.engine.result) = (index, None);
+        deployed.map_err(
+            |failure| if failure.is_violation() { failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run) } else { failure },
+        )
+    }
+
+    /// The set that the upgrade applies, and its applications.
+    async fn upgraded(&mut self) -> Step<(Arc<ManifestSet>, Arc<Applications>)> {
+        let subject = Arc::clone(&self.stage.case.subject);
+        if self.stage.case.mutant.is_some() {
+            return Ok((self.stage.set()?, self.stage.applications()?));
+        }
+        let installed = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let old = subject.old_as_written().await.transpose().map_err(|error| Failure::from(error.as_ref()))?;
+        let old = old.as_ref().unwrap_or(&installed);
+        old.teach_secrets(self.stage.evidence().redactor());
+        let Some(new) = subject.upgraded_over(old).await.map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))? else {
+            return Ok((self.stage.set()?, Arc::new(Applications::of_upgrade(old, &installed))));
+        };
+        let needed = self.stage.completed(&new.relevant(&Roles::of(&new)).set).await?.set;
+        needed.teach_secrets(self.stage.evidence().redactor());
+        Ok((Arc::new(needed), Arc::new(Applications::of_upgrade(old, &new))))
+    }
+
+    /// Gives the run the manifests to upgrade to.
+    pub(super) async fn prepare_upgrade(&mut self, run: &Run) -> Step {
+        if Arc::ptr_eq(&run.plan.set, &self.stage.set()?) {
+            return Ok(());
+        }
+        let objects = self.objects_to_apply().await?.unwrap_or_default();
+        self.engine.objects = [self.stage.namespaces_in_no_file(&objects).await?, objects].concat();
+        // The clients get past each network policy, so new ones are applied first.
+        let first = self.engine.objects.iter().filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()));
+        let target = self.stage.target().await?;
+        apply_accepted(target.as_ref(), first.cloned().collect()).await?;
+        admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
+        run.next.replace(Some(self.plan()?));
+        Ok(())
+    }
+
+    /// The run that goes on after an event.
+    pub(super) fn follow(&mut self, run: Rc<Run>) -> Rc<Run> {
+        let Some(next) = run.successor.take() else { return run };
+        self.stage.was_applied(&next.plan.applied, &next.plan.objects);
+        Rc::clone(self.engine.run.insert(Rc::from(next)))
+    }
+}

@@ -1,0 +1,157 @@
+//! The state that the steps of one scenario share.
+
+pub(super) mod history;
+pub(super) mod runtime;
+mod state;
+
+use crate::{
+    report::evidence::Evidence,
+    scenario::{
+        case::{Case, Crash, Places},
+        steps::{
+            application::Applications,
+            data::Data,
+            failure::{Failure, Step},
+            faults::Timeline,
+            recommendations::Recommendations,
+            stage::Stage,
+            survival::Engine,
+        },
+    },
+    survival::traffic::Progress,
+    targets::{ContainerRef, Target},
+    verdict::Outcome,
+};
+use std::{fmt, sync::Arc};
+use tokio::sync::watch;
+
+/// The state of one scenario.
+#[derive(cucumber::World)]
+#[world(init = Self::without_case)]
+pub struct World {
+    pub(crate) stage: Stage,
+    pub(super) data: Data,
+    pub(crate) fault: Timeline,
+    /// What any manifests' Redis keeps.
+    pub(super) engine: Engine,
+    pub(super) applications: Applications,
+    pub(super) recommendations: Recommendations,
+    pub(crate) state: state::State,
+}
+
+impl fmt::Debug for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("World").field("guarantee", &self.stage.case.guarantee).finish_non_exhaustive()
+    }
+}
+
+impl World {
+    /// The world of a case, before its first step.
+    #[must_use]
+    pub fn of(case: Case, places: Arc<Places>, evidence: Evidence) -> Self {
+        Self {
+            stage: Stage::new(case, places, evidence),
+            data: Data::default(),
+            fault: Timeline::default(),
+            engine: Engine::default(),
+            applications: Applications::default(),
+            recommendations: Recommendations::default(),
+            state: state::State::default(),
+        }
+    }
+
+    /// Cucumber's own runner makes worlds out of nothing; ours never asks for that.
+    fn without_case() -> anyhow::Result<Self> {
+        anyhow::bail!("a world belongs to a case: run features with `redis-conformance verify`")
+    }
+
+    /// Where this scenario's evidence goes.
+    #[must_use]
+    pub fn evidence(&self) -> &Evidence {
+        self.stage.evidence()
+    }
+
+    /// Whether the case is no mutant's, or its mutant has changed something.
+    #[must_use]
+    pub fn mutated(&self) -> bool {
+        self.stage.mutated
+    }
+
+    /// The failure of a step, in the light of what stood in for parts of the manifests.
+    pub(crate) fn explained(&self, failure: Failure) -> Failure {
+        self.stage.blame_exporter(self.unless_derived(failure).unless(self.stage.doubt.clone()))
+    }
+
+    /// Whether an exporter crashes here that another attempt would leave out.
+    pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
+        self.stage.find_crashing_exporters().await.unwrap_or_else(|failure| {
+            self.evidence().timeline("exporters", serde_json::json!({ "error": failure.to_string() }));
+            false
+        })
+    }
+
+    /// The crash of an exporter that the scenario ran without.
+    pub(crate) fn bypassed_crash(&self) -> Option<Crash> {
+        self.stage.left_out_exporters().into_iter().next()
+    }
+
+    /// What was noted.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        self.stage.notes.clone()
+    }
+
+    /// Which fixtures helped.
+    #[must_use]
+    pub fn fixtures(&self) -> Vec<String> {
+        self.stage.fixtures.clone()
+    }
+
+    /// The progress of the clients that keep writing, if there are any.
+    #[must_use]
+    pub fn clients(&self) -> Option<watch::Receiver<Progress>> {
+        self.engine.run.as_ref().filter(|run| run.has_own_clients())?.write_progress()
+    }
+
+    /// Ends what the scenario itself does, and gathers what the target knows.
+    pub async fn gather(&mut self) {
+        if let Some(run) = self.engine.stop(self.stage.evidence()).await {
+            self.record_outages(&run);
+        }
+        self.stage.gather().await;
+    }
+
+    /// Whether the scenario has begun to run anything.
+    #[must_use]
+    pub fn stands(&self) -> bool {
+        self.stage.standing().is_some()
+    }
+
+    /// Where it runs, and the container of Redis there as it is now, as far as there are any.
+    pub async fn look(&mut self) -> Option<(Arc<dyn Target>, Option<ContainerRef>)> {
+        let target = Arc::clone(self.stage.standing()?);
+        Some((target, self.stage.redis_container().await.ok()))
+    }
+
+    /// Takes the target down.
+    ///
+    /// # Errors
+    /// A failure when something of it stays.
+    pub async fn down(&mut self) -> Step {
+        self.stage.down().await
+    }
+
+    /// Takes the target down, and keeps the outcome unless that fails; what went wrong before counts more.
+    pub async fn leave(&mut self, outcome: Outcome) -> Outcome {
+        match (self.down().await, &outcome) {
+            (Err(failure), Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. }) => {
+                failure.at("taking the scenario down".into())
+            }
+            (Err(failure), Outcome::Failed { .. } | Outcome::Broken { .. }) => {
+                self.evidence().timeline("down", serde_json::json!({ "error": failure.to_string() }));
+                outcome
+            }
+            (Ok(()), _) => outcome,
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Gives every step the scenario's one [`Run`], which knows the deployment, its login and its health.
+
+use crate::{
+    base::wait::{Look, Until},
+    scenario::steps::{Failure, Step, World, stage::obstacles},
+    survival::{
+        Event,
+        observation::Settling,
+        run::{Goal, Run, peers},
+        traffic::{Endpoint, Limits},
+        view::{Member, Topology},
+    },
+    targets::ContainerRef,
+};
+use std::{
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// Short, because a packet to a pod that has gone gets no answer, and the next attempt may reach the new one.
+const THROUGH_SERVICE: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
+
+/// A running Redis or Sentinel, with its address and login.
+#[derive(Clone, Debug)]
+pub(in crate::scenario::steps) struct Instance {
+    /// The pod's name.
+    pub(in crate::scenario::steps) name: String,
+    pub(in crate::scenario::steps) container: ContainerRef,
+    pub(in crate::scenario::steps) endpoint: Endpoint,
+    /// The pod's name in a headless Service.
+    pub(in crate::scenario::steps) host: Option<String>,
+}
+
+impl Instance {
+    pub(in crate::scenario::steps) fn of(run: &Run, member: &Member) -> Step<Self> {
+        let deployment = &run.deployment;
+        let (container, endpoint) = (deployment.container(member), deployment.endpoint(member)?);
+        Ok(Self { name: member.pod.clone(), container, endpoint, host: deployment.host(member) })
+    }
+}
+
+impl World {
+    /// The run for the applied manifests, started at the first call. Fails if no master accepts writes by then.
+    pub(in crate::scenario::steps) async fn run(&mut self) -> Step<Rc<Run>> {
+        let Some(mut run) = self.engine.run.clone() else {
+            let limit = if self.stage.case.tests_one_redis() { None } else { Some(self.stage.start_limit()?) };
+            return Box::pin(self.start(limit)).await;
+        };
+        // An upgrade changes the manifests itself.
+        let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?) || self.stage.case.injected().any(Event::changes_manifests);
+        let (plan, client) = if is_current && self.data.has_client(&run.deployment.client) {
+            (None, None)
+        } else {
+            (if is_current { None } else { Some(self.plan()?) }, Some(self.client().await?))
+        };
+        self.engine.run = None;
+        // Within a step that holds the run, nothing changes it.
+        let reloaded = match Rc::get_mut(&mut run) {
+            Some(run) => run.reload(plan, client).await,
+            None => Ok(()),
+        };
+        self.engine.run = Some(Rc::clone(&run));
+        Ok(reloaded.map(|()| run)?)
+    }
+
+    /// `limit` is how long the pods may take; without it, as long as their manifests allow.
+    async fn start(&mut self, limit: Option<Duration>) -> Step<Rc<Run>> {
+        self.stage.has_images_for_redis()?;
+        let plan = self.plan()?;
+        let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
+        let (missing_tool, target, client) = (self.stage.missing_tool(workloads).await?, self.stage.target().await?, self.client().await?);
+        let run = tokio::select! {
+            run = Box::pin(Run::start(plan, target, client, limit)) => Rc::new(run?),
+            missing = missing_tool => return Err(missing?),
+        };
+        if limit.is_none() {
+            self.explain_crashes(&run).await?;
+            if !run.is_writable() {
+                Box::pin(self.judge(&run)).await?;
+                return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
+            }
+        } else if !run.is_writable() {
+            let before = run.observation.borrow().before.clone();
+            return Err(self.unhealthy(&run, &run.readiness(), before).await);
+        }
+        Ok(Rc::clone(self.engine.run.insert(run)))
+    }
+
+    /// Waits until every Redis pod is ready and Redis answers through its Service; by default for as long as the manifests allow.
+    pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
+        let (began, limit) = (Instant::now(), limit.map_or_else(|| self.stage.start_limit(), Ok)?);
+        let run = if self.engine.run.is_some() { self.run().await? } else { Box::pin(self.start(Some(limit))).await? };
+        let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;
+        if !settling.problems.is_empty() {
+            return Err(self.unhealthy(&run, &run.readiness(), settling).await);
+        }
+        self.sidecars_run(&run).await?;
+        self.service_answers(&run, limit.saturating_sub(began.elapsed())).await
+    }
+
+    /// Fails if another container keeps a pod out of its Services.
+    async fn sidecars_run(&mut self, run: &Run) -> Step {
+        if run.view().members.iter().all(|member| member.blocked_sidecar.is_none()) {
+            return Ok(());
+        }
+        run.await_sidecars().await?;
+        for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
+            let workload = &run.deployment.server(member)?.role.id.workload;
+            if let Some(without) = member.blocked_sidecar.as_ref().and_then(|name| run.plan.applied.left_out(workload, name)) {
+                return Err(obstacles::missing_image(without, &without.container));
+            }
+        }
+        self.explain_crashes(run).await?.map_or(Ok(()), Err)
+    }
+
+    /// A Service follows its ready pods a moment later.
+    pub(in crate::scenario::steps) async fn service_answers(&mut self, run: &Run, limit: Duration) -> Step {
+        let Some(service) = run.service().await? else {
+            self.stage.note(format!("no Service leads to {}: clients connect to its pod", run.plan.redis.server.id.workload));
+            return Ok(());
+        };
+        let poll = || async {
+            let reply = run.deployment.client.command_within(&service, &["PING"], THROUGH_SERVICE).await?;
+            // The login may be forbidden to send PING.
+            Ok(if reply.is_pong() || reply.to_string().contains("NOPERM") { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
+        };
+        Until::within(limit.max(Duration::from_secs(5))).every(Duration::from_millis(5)).met(format!("PONG from {service}"), poll).await
+    }
+
+    /// The run, once the servers of a set that can fail over know each other. An earlier fault would say nothing about the set.
+    pub(in crate::scenario::steps) async fn steady_run(&mut self) -> Step<Rc<Run>> {
+        let run = self.run().await?;
+        if !run.has_faults() && matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster) {
+            let settling = run.await_steady_state().await?;
+            if !settling.problems.is_empty() {
+                return Err(self.unhealthy(&run, "the deployment is not healthy before any fault", settling).await.blocked());
+            }
+        }
+        Ok(run)
+    }
+
+    /// Fails with the findings for the problems that a wait ended with.
+    pub(in crate::scenario::steps) async fn is_settled(&mut self, run: &Run, what: &str, settling: Settling) -> Step {
+        if settling.problems.is_empty() { Ok(()) } else { Err(self.unhealthy(run, what, settling).await) }
+    }
+
+    /// The address and login of the master, in this database.
+    pub(crate) async fn endpoint(&mut self, database: u64) -> Step<Endpoint> {
+        let database = u32::try_from(database).map_err(|_| Failure::broken(format!("{database} is no database number")))?;
+        let run = self.run().await?;
+        if run.has_faults() {
+            run.poll().await?;
+        }
+        Ok(run.deployment.endpoint(&run.master())?.database(database))
+    }
+
+    /// Every Redis. Fails if one is missing, because nothing would be proven of it.
+    pub(in crate::scenario::steps) async fn every_redis(&mut self) -> Step<Vec<Instance>> {
+        self.instances(false).await
+    }
+
+    pub(in crate::scenario::steps) async fn every_sentinel(&mut self) -> Step<Vec<Instance>> {
+        self.instances(true).await
+    }
+
+    async fn instances(&mut self, are_sentinels: bool) -> Step<Vec<Instance>> {
+        let run = self.run().await?;
+        let mut members = run.poll().await?.members;
+        members.retain(|member| member.is_sentinel == are_sentinels && !member.terminating && !member.ip.is_empty());
+        let (wanted, what) = (run.expected_pods(are_sentinels), if are_sentinels { "Sentinels" } else { "Redis" });
+        if members.len() != wanted {
+            return Err(Failure::broken(format!("{} of {wanted} {what} are running", members.len())));
+        }
+        members.iter().map(|member| Instance::of(&run, member)).collect()
+    }
+}

@@ -1,0 +1,42 @@
+//! Container images without a daemon: an unpacked root file system and its configuration for a reference. It runs nothing and mounts nothing.
+//!
+//! A reference leads to a [`Store`], a cache that asks a registry for what it lacks. Where registries are and how they are reached is in [`Registries`].
+
+mod account;
+mod blobs;
+mod compression;
+mod config;
+mod connection;
+mod digest;
+mod docker;
+mod error;
+#[cfg(test)]
+mod fake;
+mod layer;
+mod lock;
+mod login;
+mod manifest;
+mod near;
+mod proxy;
+mod pull;
+#[cfg(test)]
+#[path = "../../../tests/support/registry.rs"]
+mod real;
+mod reference;
+mod registries;
+mod registry;
+mod saved;
+mod store;
+mod tree;
+mod unpacked;
+mod upkeep;
+
+pub use account::{Account, AccountError, account};
+pub use config::Config;
+pub(crate) use docker::Lookup;
+pub use docker::{Docker, STANDS_FOR};
+pub use error::ImageError;
+pub use pull::{Progress, Stage};
+pub use registries::Registries;
+pub use store::{Image, Pull, Store};
+pub use upkeep::{Cached, Removal};
