@@ -21,8 +21,7 @@ mod base;
 pub mod cli;
 mod compare;
 mod compat;
-#[doc(hidden)]
-pub mod config;
+mod config_file;
 pub mod manifest;
 mod plan;
 #[doc(hidden)]
@@ -33,8 +32,7 @@ mod survival;
 mod systems;
 #[doc(hidden)]
 pub mod targets;
-#[doc(hidden)]
-pub mod verdict;
+mod verdicts;
 
 /// The settings of a property test: the same inputs in every run.
 #[cfg(test)]

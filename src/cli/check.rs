@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::redact::Redactor,
-    config::Config,
+    config_file::Config,
     manifest::{
         Index, ManifestError, Untested,
         applications::Applications,
@@ -20,7 +20,7 @@ use crate::{
     report::{Listed, PREDICTED_FORMATS, Predicted, Style, evidence::Excerpts},
     rules,
     scenario::selection::{near, problem_of},
-    verdict::{
+    verdicts::{
         Exit, Reported,
         finding::{Basis, Finding, Severity},
     },

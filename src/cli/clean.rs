@@ -1,7 +1,7 @@
 //! `clean`: repairs and removes what killed runs left, and says what it did.
 
 use super::{Problem, output::print};
-use crate::{targets::local::node, verdict::Exit};
+use crate::{targets::local::node, verdicts::Exit};
 
 pub(super) fn run() -> Result<Exit, Problem> {
     let mut lines = of_clusters()?;

@@ -13,7 +13,7 @@ use crate::{
     report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
     scenario::{case::Case, run::Keeping},
     targets::image::{WITHOUT, is_without_registries},
-    verdict::{Exit, ScenarioResult},
+    verdicts::{Exit, ScenarioResult},
 };
 use anyhow::Context as _;
 use clap::Args;

@@ -2,8 +2,8 @@
 
 use super::{Arguments, Problem, session::Session};
 use crate::{
-    config,
-    config::Config,
+    config_file,
+    config_file::Config,
     plan::{
         built_in,
         spec::{Coverage, Markdown},
@@ -29,7 +29,7 @@ impl DocumentFlags {
     /// Reads the documents of the systems among `names`. The flag replaces those of the config file.
     pub(super) fn read(&self, arguments: &Arguments, config: &Config, names: &[String]) -> Result<Documents, Problem> {
         let is_system = |name: &String| config.systems.contains_key(name) || built_in::find(name).is_some();
-        let mut files = config::documents(arguments.config.as_deref()).map_err(Problem::usage)?;
+        let mut files = config_file::documents(arguments.config.as_deref()).map_err(Problem::usage)?;
         if let Some(name) = files.keys().find(|name| !is_system(name)) {
             return Err(Problem::usage(format!("systems.{name} in the config file is not built in; add `features` and `manifests`")));
         }

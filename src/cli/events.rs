@@ -1,6 +1,6 @@
 //! The events that a command line names.
 
-use crate::{scenario::selection::Choice, verdict::survival::Event};
+use crate::{scenario::selection::Choice, verdicts::survival::Event};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 fn names() -> impl Iterator<Item = PossibleValue> {

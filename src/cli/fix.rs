@@ -8,10 +8,10 @@ use super::{
 };
 use crate::{
     compare::fix::Request,
-    config::Config,
+    config_file::Config,
     report::{FIXED_FORMATS, Style},
     scenario::selection::Choice,
-    verdict::{Exit, survival::Event},
+    verdicts::{Exit, survival::Event},
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};

@@ -13,7 +13,7 @@ use crate::{
     compare::{gate, gate::Request},
     report::{CHANGE_FORMATS, Compared, Style, command_line},
     scenario::selection::{Choice, Selection},
-    verdict::{Ending, Exit},
+    verdicts::{Ending, Exit},
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};

@@ -3,7 +3,7 @@
 use super::{Arguments, Problem, output::print};
 use crate::{
     targets::image::{Programs, archive},
-    verdict::Exit,
+    verdicts::Exit,
 };
 use clap::Args;
 use std::path::PathBuf;

@@ -19,7 +19,7 @@ use crate::{
         image::{Programs, cache, is_without_registries},
         image_store::{Pull, Removal, Store},
     },
-    verdict::Exit,
+    verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::{Args, Subcommand};

@@ -3,7 +3,7 @@
 use super::{Arguments, Problem, charts::ChartFlags, list::inventory, output::print};
 use crate::{
     base::redact::Redactor,
-    config::{Config, FILE, Use},
+    config_file::{Config, FILE, Use},
     manifest::{
         Index, Roles,
         applications::{Applications, Usage},
@@ -11,7 +11,7 @@ use crate::{
         inventory::{Deployment, OnBuildError},
     },
     report::{command_line, inert},
-    verdict::Exit,
+    verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::Args;

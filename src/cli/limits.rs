@@ -3,9 +3,9 @@
 use super::{Problem, session::Session};
 use crate::{
     base::time::duration,
-    config::{Config, PathLimits},
+    config_file::{Config, PathLimits},
     report::Run,
-    verdict::{Limits, survival::Event},
+    verdicts::{Limits, survival::Event},
 };
 use clap::Args;
 use std::{path::Path, time::Duration};

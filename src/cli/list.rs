@@ -2,14 +2,14 @@
 
 use super::{Arguments, Problem, charts::ChartFlags, output::print};
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::{
         STANDARD_INPUT,
         inventory::{Inventory, OnBuildError},
     },
     report::{LIST_FORMATS, Listing, Style},
     scenario::selection::problem_of,
-    verdict::Exit,
+    verdicts::Exit,
 };
 use anyhow::Context as _;
 use clap::{Args, builder::PossibleValuesParser};

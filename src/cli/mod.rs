@@ -33,11 +33,11 @@ mod verify;
 mod what;
 
 use crate::{
-    config::Config,
+    config_file::Config,
     report::{ColorWhen, Style},
     scenario::problem::Problem,
     targets::local::node,
-    verdict::Exit,
+    verdicts::Exit,
 };
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;

@@ -21,7 +21,7 @@ use crate::{
         selection::near,
     },
     survival::events::Needs,
-    verdict::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
+    verdicts::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
 };
 use clap::{Args, ValueEnum};
 use std::io;

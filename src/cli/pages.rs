@@ -6,7 +6,7 @@ mod support;
 use super::{Arguments, GLOBAL};
 use crate::{
     scenario::steps::{Phrase, phrases},
-    verdict::Exit,
+    verdicts::Exit,
 };
 use clap::{Arg, Command, CommandFactory as _};
 use std::fmt::Write as _;

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::time::rfc3339,
-    config::Config,
+    config_file::Config,
     report::{
         Event, Purpose, Run,
         evidence::{Clock, Store, run_id},
@@ -21,7 +21,7 @@ use crate::{
         run::{Keeping, Kept, OnResult, Runner, mark_untried},
         selection::Subjects,
     },
-    verdict::{ScenarioResult, Verdict},
+    verdicts::{ScenarioResult, Verdict},
 };
 use anyhow::Context as _;
 use std::{collections::BTreeSet, path::Path, thread::JoinHandle, time::Duration};

@@ -14,8 +14,8 @@ use super::{
     what::What,
 };
 use crate::{
-    config,
-    config::{Config, Use},
+    config_file,
+    config_file::{Config, Use},
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
     report::{Extras, FORMATS, Format, Purpose, Run, Style, nearby},
@@ -25,7 +25,7 @@ use crate::{
         run::Keeping,
         selection::{Choice, Subjects},
     },
-    verdict::{Exit, ScenarioResult, Verdict, survival::Event},
+    verdicts::{Exit, ScenarioResult, Verdict, survival::Event},
 };
 use anyhow::Context as _;
 use bytesize::ByteSize;
@@ -161,7 +161,7 @@ impl Verify {
     fn what_runs(&self, arguments: &Arguments, config: &Config) -> Result<What, Problem> {
         let mut what = self.what(config);
         if what.applications.is_none() && !self.for_comparison {
-            what.applications = config::run_applications(arguments.config.as_deref()).map_err(Problem::usage)?;
+            what.applications = config_file::run_applications(arguments.config.as_deref()).map_err(Problem::usage)?;
         }
         Ok(what)
     }

@@ -2,7 +2,7 @@
 
 use super::{charts::ChartFlags, output::print_error, target::Place};
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::{
         built_in,

@@ -70,6 +70,16 @@ pub mod case {
     pub use crate::scenario::case::*;
 }
 
+/// Moved to `config_file`.
+pub mod config {
+    pub use crate::config_file::*;
+}
+
+/// Moved to `verdicts`.
+pub mod verdict {
+    pub use crate::verdicts::*;
+}
+
 /// Moved to `report::evidence`.
 pub mod evidence {
     pub use crate::report::evidence::*;

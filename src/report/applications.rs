@@ -2,7 +2,7 @@
 
 use crate::{
     survival::observation::{Attempt, Reach},
-    verdict::{
+    verdicts::{
         finding::Basis,
         survival::{Details, Survivals},
     },

@@ -5,7 +5,7 @@ use crate::{
         capacity::{size, time},
         events::Fills,
     },
-    verdict::survival::{Capacity, Event, Probe, WhenFull},
+    verdicts::survival::{Capacity, Event, Probe, WhenFull},
 };
 
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {

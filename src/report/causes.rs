@@ -1,8 +1,8 @@
 //! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It renders nothing.
 
 use super::style::harmless;
-use crate::verdict::{Cause, Guarantee, Outcome, ScenarioResult, Standing};
-pub(super) use crate::verdict::{Key, step_and_message, without_names};
+use crate::verdicts::{Cause, Guarantee, Outcome, ScenarioResult, Standing};
+pub(super) use crate::verdicts::{Key, step_and_message, without_names};
 
 /// Most ids that stand for a cause.
 const NAMED: usize = 3;
@@ -108,7 +108,7 @@ pub(super) fn word(standing: Standing) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{manifest::Place, verdict::Verdict};
+    use crate::{manifest::Place, verdicts::Verdict};
 
     fn failed(id: &str, message: &str, line: u64) -> ScenarioResult {
         let outcome = Outcome::Failed { step: format!("Then {id}"), message: message.into() };

@@ -1,6 +1,6 @@
 //! What a green verdict does not say by itself: retries, refuted claims of a document, and the use of our example servers. It renders nothing.
 
-use crate::verdict::{Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
+use crate::verdicts::{Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sentences with the guarantees that they are about.

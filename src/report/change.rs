@@ -6,7 +6,7 @@ use super::{
     json::{SCHEMA, exit, tool},
     style::{Paint, harmless, inert},
 };
-use crate::verdict::{
+use crate::verdicts::{
     Ending, Exit, Reported, Standing,
     change::{Change, Changes, Found, Turn},
     survival::{Event, Fate},
@@ -342,7 +342,7 @@ fn fenced(command: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{
+    use crate::verdicts::{
         Outcome, ScenarioResult, Verdict,
         survival::{Event, Fate, Survival},
     };
@@ -419,7 +419,7 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     fn junit_counts_errors() {
         let mut compared = compared();
         assert_eq!(crate::report::junit::change(&compared, &Style::PLAIN).matches(r#" errors="0""#).count(), 2);
-        compared.changes.error = Some(crate::verdict::Ending { exit: Exit::Unusable, reason: "no such commit".into() });
+        compared.changes.error = Some(crate::verdicts::Ending { exit: Exit::Unusable, reason: "no such commit".into() });
         let text = crate::report::junit::change(&compared, &Style::PLAIN);
         assert!(text.contains(r#" errors="1""#) && text.contains(r#"<error message="no such commit"/>"#), "{text}");
     }

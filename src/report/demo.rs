@@ -8,7 +8,7 @@ use super::{
     survival::{details, so_far},
     terminal::sign,
 };
-use crate::verdict::{Outcome, ScenarioResult, Standing, history::EventKind};
+use crate::verdicts::{Outcome, ScenarioResult, Standing, history::EventKind};
 use std::{
     collections::VecDeque,
     time::{Duration, Instant},

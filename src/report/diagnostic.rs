@@ -4,7 +4,7 @@ use super::{
     shared::{self, Shared},
     style::{Paint, Style, harmless, plural, wrapped},
 };
-use crate::verdict::{Reported, finding::Severity};
+use crate::verdicts::{Reported, finding::Severity};
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use std::collections::BTreeSet;
 

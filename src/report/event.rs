@@ -1,6 +1,6 @@
 //! The progress of a run: plain data from the executor to whatever shows it.
 
-use crate::{base::wait::Waiting, manifest::Place, targets::image_store, verdict::ScenarioResult};
+use crate::{base::wait::Waiting, manifest::Place, targets::image_store, verdicts::ScenarioResult};
 
 /// A scenario that was selected for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     manifest::{Place, normal},
-    verdict::{
+    verdicts::{
         Reported, SURVIVAL, Standing,
         change::{Change, Turn},
         finding::Severity,
@@ -208,7 +208,7 @@ fn uri(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{
+    use crate::verdicts::{
         Outcome, ScenarioResult, Verdict,
         survival::{Event, Fate, Survival},
     };

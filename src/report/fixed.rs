@@ -1,7 +1,7 @@
 //! The reports of `fix`.
 
 use super::{Format, Paint, Style, diagnostic, inert, json, style::plural, survival};
-use crate::verdict::{Ending, Exit, Reported, Verdict, finding::Basis};
+use crate::verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
 use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
 

@@ -1,7 +1,7 @@
 //! The report for programs: JSON with a schema number that moves when a field changes its meaning or goes.
 
 use super::{Run, causes::reason_of};
-use crate::{plan::spec::Coverage, verdict::Ending};
+use crate::{plan::spec::Coverage, verdicts::Ending};
 use serde_json::{Value, json};
 use std::time::Duration;
 

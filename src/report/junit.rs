@@ -1,7 +1,7 @@
 //! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: a suite for each document, a case for each scenario.
 
 use super::{Compared, Predicted, Run, Style, change::turned, terminal::nearby};
-use crate::verdict::{
+use crate::verdicts::{
     Outcome, ScenarioResult,
     survival::{Event, Survival},
 };
@@ -155,7 +155,7 @@ fn xml(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{Verdict, survival::Fate};
+    use crate::verdicts::{Verdict, survival::Fate};
 
     #[test]
     fn a_loss_at_a_required_event_is_a_failure() {

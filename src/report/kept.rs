@@ -5,7 +5,7 @@ use super::{
     style::{Paint, harmless, plural},
     terminal::sign,
 };
-use crate::verdict::{Outcome, ScenarioResult};
+use crate::verdicts::{Outcome, ScenarioResult};
 use std::fmt::Write as _;
 
 /// Scenarios that stay up.

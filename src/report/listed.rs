@@ -3,7 +3,7 @@
 use super::{Format, Paint, Style, command_line, inert, json};
 use crate::{
     base::redact::Redactor,
-    config::Config,
+    config_file::Config,
     manifest::{
         Index, Roles,
         applications::Applications,

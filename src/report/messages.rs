@@ -1,7 +1,7 @@
 //! A run as Cucumber Messages, one JSON object a line, for everything that reads runs of Gherkin: <https://github.com/cucumber/messages>.
 
 use super::{Run, Style};
-use crate::verdict::{Guarantee, Outcome, ScenarioResult};
+use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
 use serde_json::{Value, json};
 use std::{
     env::consts,

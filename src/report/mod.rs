@@ -31,7 +31,7 @@ mod terminal;
 mod tour;
 mod violation;
 
-use crate::verdict::{Ending, Exit, Verdict, survival::Event as Happening};
+use crate::verdicts::{Ending, Exit, Verdict, survival::Event as Happening};
 pub(crate) use change::CHANGED;
 pub use change::Compared;
 pub use demo::Narrator;
@@ -65,7 +65,7 @@ pub struct Run {
     /// When it began, as RFC 3339 in UTC.
     pub started: String,
     /// Wall time of the whole run.
-    #[serde(rename = "took_ms", with = "crate::verdict::milliseconds")]
+    #[serde(rename = "took_ms", with = "crate::verdicts::milliseconds")]
     pub took: Duration,
     /// What is not proven here counts as undecided.
     pub strict: bool,

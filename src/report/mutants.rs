@@ -5,7 +5,7 @@ use super::{
     json::{SCHEMA, exit, milliseconds, tool},
     style::{Paint, harmless, plural, seconds},
 };
-use crate::verdict::{Exit, Fate, Mutation, finding::Finding};
+use crate::verdicts::{Exit, Fate, Mutation, finding::Finding};
 use serde_json::json;
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 

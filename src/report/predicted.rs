@@ -7,7 +7,7 @@ use super::{
     shared::{self, Shared},
     style::plural,
 };
-use crate::verdict::{Ending, Exit, Reported, finding::Severity};
+use crate::verdicts::{Ending, Exit, Reported, finding::Severity};
 use std::{
     collections::{BTreeSet, HashMap},
     fmt::Write as _,

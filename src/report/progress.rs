@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::wait::{STILL_RUNNING, Waiting},
-    verdict::{Outcome, ScenarioResult, Standing, survival},
+    verdicts::{Outcome, ScenarioResult, Standing, survival},
 };
 use std::{
     collections::BTreeMap,

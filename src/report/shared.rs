@@ -1,6 +1,6 @@
 //! Groups the findings of one fault that several variants or sibling services share.
 
-use crate::{manifest::Place, verdict::Reported};
+use crate::{manifest::Place, verdicts::Reported};
 use serde::Serialize;
 use std::collections::HashMap;
 

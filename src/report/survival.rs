@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     manifest::compose::in_compose_words,
-    verdict::{
+    verdicts::{
         Guarantee, Reported, Standing,
         survival::{Event, Failover, Fate, Outcome, Survival, Survivals},
     },
@@ -302,7 +302,7 @@ mod tests {
     use super::*;
     use crate::{
         report::FORMATS,
-        verdict::{Verdict, finding::Severity},
+        verdicts::{Verdict, finding::Severity},
     };
 
     fn run() -> Run {

@@ -7,7 +7,7 @@ use super::{
     style::{Paint, harmless, plural, seconds},
     survival, violation,
 };
-use crate::verdict::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, finding::Severity};
+use crate::verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, finding::Severity};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,

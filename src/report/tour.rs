@@ -7,7 +7,7 @@ use super::{
     style::{Paint, harmless, plural, seconds},
     terminal::sign,
 };
-use crate::verdict::{History, Outcome, ScenarioResult, history::EventKind};
+use crate::verdicts::{History, Outcome, ScenarioResult, history::EventKind};
 use std::{collections::BTreeMap, time::Instant};
 
 /// The scenarios run at the same time, and are printed in order.

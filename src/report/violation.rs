@@ -1,7 +1,7 @@
 //! The named rows in which the formats for people explain a scenario that did not hold.
 
 use super::causes::{reason_of, step_and_message};
-use crate::verdict::{Outcome, ScenarioResult, finding::Finding};
+use crate::verdicts::{Outcome, ScenarioResult, finding::Finding};
 
 const LONGEST_LINE: usize = 480;
 /// The characters that stay at each end of a longer line.

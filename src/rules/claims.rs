@@ -103,7 +103,7 @@ mod tests {
     use crate::{
         manifest::{Edit, ManifestSet, Roles, applications::Usage, roles::Volume},
         rules::{failed_start, repairs},
-        verdict::finding::Finding,
+        verdicts::finding::Finding,
     };
     use rstest::rstest;
 

@@ -8,7 +8,7 @@ use crate::{
         push_new,
         severity::{Impact, severity},
     },
-    verdict::finding::{Basis, Finding, Fix},
+    verdicts::finding::{Basis, Finding, Fix},
 };
 
 pub(super) struct Draft {

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Object, Place, Source, roles::Server},
     rules::{logs, severity::Impact},
     survival::{Event, view::View},
-    verdict::{finding::FixKind, survival::Cause},
+    verdicts::{finding::FixKind, survival::Cause},
 };
 
 #[derive(Debug, Default)]

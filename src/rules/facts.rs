@@ -5,14 +5,15 @@ use crate::{
         Container, Index, Object, Place, Roles, Workload,
         applications::Usage,
         compose::{Names, in_compose_words},
-        roles::{self, Server, Setting},
+        roles,
+        roles::{Server, Setting},
     },
     rules::logs,
     survival::{
         observation::{Observation, Shard},
         view::Member,
     },
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 /// The manifests of one run.

@@ -37,7 +37,7 @@ use crate::{
         observation::Observation,
         result::{Symptom, SymptomKind},
     },
-    verdict::{finding::Finding, survival::Cause},
+    verdicts::{finding::Finding, survival::Cause},
 };
 pub(crate) use causes::Exposure;
 pub(crate) use checks::check;
@@ -77,7 +77,7 @@ type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
 impl Rule {
     /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
     const UNKNOWN: Self = Self {
-        id: crate::verdict::CAUSE_UNKNOWN,
+        id: crate::verdicts::CAUSE_UNKNOWN,
         explanation: "Something went wrong and no rule found its evidence. The finding lists what was seen.",
         fix: "",
         predict: |_| Vec::new(),

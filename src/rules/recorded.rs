@@ -3,8 +3,8 @@
 use crate::{
     manifest::{Index, ManifestSet, Roles, applications::Usage},
     rules::{
-        Facts, diagnose,
-        signs::{self, Account, SignKind},
+        Facts, diagnose, signs,
+        signs::{Account, SignKind},
     },
     survival::{
         Capacity, Fate, Severity,
@@ -14,7 +14,7 @@ use crate::{
         topology::Expected,
         view::{ProblemKind, State},
     },
-    verdict::finding::{Basis, Finding},
+    verdicts::finding::{Basis, Finding},
 };
 use std::{collections::BTreeSet, fs, path::Path};
 

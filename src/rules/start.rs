@@ -3,7 +3,7 @@
 use crate::{
     manifest::{BuildRepair, Edit, Object, Refusal, Source, json::every_text},
     rules::{Facts, Rule, explanation::Explanation},
-    verdict::finding::{Finding, Fix},
+    verdicts::finding::{Finding, Fix},
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ use crate::{
         events::{Fills, Needs},
         result::SymptomKind,
     },
-    verdict::{
+    verdicts::{
         Verdict,
         finding::{Basis, Finding},
     },

@@ -9,7 +9,7 @@ use crate::{
         listening::{Listener, Listening, Pods},
         observation::Observation,
     },
-    verdict::{finding::Finding, workers::NOT_TESTED},
+    verdicts::{finding::Finding, workers::NOT_TESTED},
 };
 
 const STUCK: Rule = Rule {

@@ -1,6 +1,6 @@
 //! Why a command could not do its work, with the exit code that this makes.
 
-use crate::verdict::Exit;
+use crate::verdicts::Exit;
 
 /// A command failed before it had a verdict.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use super::{
     PROGRAM,
     outcome::{Message, TestOutcome},
 };
-use crate::{cli::output::print_error, verdict::Exit};
+use crate::{cli::output::print_error, verdicts::Exit};
 use std::{
     collections::BTreeMap,
     env,

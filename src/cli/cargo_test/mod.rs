@@ -5,7 +5,7 @@ mod outcome;
 mod plan;
 
 use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, target};
-use crate::verdict::Exit;
+use crate::verdicts::Exit;
 use anyhow::Context as _;
 use child::TargetRun;
 use libtest_mimic::{Completion, Trial};

@@ -2,7 +2,7 @@
 
 use crate::{
     report::{Format, Run, Style},
-    verdict::{Exit, Outcome},
+    verdicts::{Exit, Outcome},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

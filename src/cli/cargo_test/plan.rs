@@ -5,7 +5,7 @@ use crate::{
     cli::target::Place,
     report::Run,
     scenario::case::{Case, VARIANT},
-    verdict::{ScenarioResult, survival::Event},
+    verdicts::{ScenarioResult, survival::Event},
 };
 use clap::Args;
 use std::{

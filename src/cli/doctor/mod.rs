@@ -11,7 +11,7 @@ use crate::{
     },
     report::{Paint, Style},
     targets::local::node,
-    verdict::Exit,
+    verdicts::Exit,
 };
 use std::fmt::Write as _;
 

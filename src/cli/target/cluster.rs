@@ -2,7 +2,7 @@
 
 use super::Place;
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::Object,
     scenario::case::Provider,
     targets::{

@@ -3,13 +3,13 @@
 use super::super::{Arguments, Command, Problem, images::images as images_of, what::What};
 use crate::{
     base::{host, host::ThisHost},
-    config,
-    config::Config,
+    config_file,
+    config_file::Config,
     manifest,
     report::{ColorWhen, Style},
     scenario::selection::{Selection, home},
     targets::{docker, docker::ContainerCommand, image::is_without_registries},
-    verdict::Exit,
+    verdicts::Exit,
 };
 use anyhow::Context as _;
 use std::{
@@ -93,12 +93,12 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
 /// The files and folders that the command reads.
 fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf> {
     let mut all = what.reads();
-    all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config::FILE)).filter(|path| path.is_file())));
+    all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config_file::FILE)).filter(|path| path.is_file())));
     all.extend(config.systems.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
     all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());
-    all.extend(config.clients.iter().flat_map(config::login::ClientConfig::files).cloned());
+    all.extend(config.clients.iter().flat_map(config_file::login::ClientConfig::files).cloned());
     if home::is_checkout() {
         all.extend(home::CHECKOUT.map(PathBuf::from));
     }

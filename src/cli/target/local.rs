@@ -2,7 +2,7 @@
 
 use super::super::{Problem, progress::send};
 use crate::{
-    config::Config,
+    config_file::Config,
     report::Event,
     scenario::case::Provider,
     targets::{

@@ -12,7 +12,7 @@ use crate::{
         host,
         host::{ThisHost, pods},
     },
-    config::Config,
+    config_file::Config,
     report::Event,
     scenario::case::Provider,
     targets::local::node,

@@ -6,7 +6,7 @@ mod tree;
 mod trial;
 
 use crate::{
-    config,
+    config_file,
     manifest::{
         inventory::{Candidate, Deployment, Inventory},
         relative,
@@ -17,7 +17,7 @@ use crate::{
         selection::{Selection, problem_of},
     },
     targets::local::node::Scratch,
-    verdict::Exit,
+    verdicts::Exit,
 };
 use anyhow::Context as _;
 pub(crate) use request::Request;
@@ -41,7 +41,7 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     let beside = if what.manifests_given().is_some() { what.reads() } else { what.shared_files().cloned().collect() };
     let original = Tree::read(&here, deployments.iter().flat_map(Deployment::sources).chain(beside))?;
     let scratch = Scratch::create().context("there is no temporary folder")?;
-    let file = request.config_file.or(Some(Path::new(config::FILE)).filter(|file| file.exists())).map(|file| here.join(file));
+    let file = request.config_file.or(Some(Path::new(config_file::FILE)).filter(|file| file.exists())).map(|file| here.join(file));
     let evidence = ["--evidence".to_owned(), here.join(&what.evidence).display().to_string()];
     let options = |what: &Selection| [what.options(file.as_deref()), evidence.to_vec()].concat();
     let search = Search {

@@ -1,9 +1,9 @@
 //! What the user asked of `fix`.
 
 use crate::{
-    config::Config,
+    config_file::Config,
     scenario::selection::{Choice, Selection},
-    verdict::survival::Event,
+    verdicts::survival::Event,
 };
 use std::path::Path;
 

@@ -13,7 +13,7 @@ use crate::{
     rules,
     rules::{guard, guard::Passed, push_new},
     scenario::problem::Problem,
-    verdict::{
+    verdicts::{
         Ending, Exit, Reported,
         finding::{Basis, Fix as Advice},
         survival::Event,

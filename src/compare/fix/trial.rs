@@ -6,7 +6,7 @@ use crate::{
         problem::Problem,
         selection::{child_report, child_report::Report},
     },
-    verdict::{
+    verdicts::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
         finding::{Basis, Finding, Severity},

@@ -2,10 +2,10 @@
 
 use super::side::{Rendered, Side};
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::{Listed, Object, Place, Untested, is_kustomization_file, meaning, normal, operator::named_by},
     scenario::problem::Problem,
-    verdict::{
+    verdicts::{
         Reported,
         change::Changes,
         finding::{Finding, Severity},

@@ -9,12 +9,12 @@ use super::{
 };
 use crate::{
     base::trust::REMEDY,
-    config::Config,
+    config_file::Config,
     manifest::{Roles, normal},
     report::CHANGED,
     scenario::{problem::Problem, selection::Choice},
     survival::{Event, Fate, run::unmet_need},
-    verdict::{
+    verdicts::{
         Verdict,
         change::{Change, Changes, Found, Turn, VOLUME_REPLACED},
     },

@@ -3,7 +3,7 @@
 use super::set::Set;
 use crate::{
     manifest::{ManifestSet, Roles},
-    verdict::survival::Event,
+    verdicts::survival::Event,
 };
 
 impl Set {

@@ -24,7 +24,7 @@ mod version;
 
 use crate::{
     compare::versions::Repository, manifest::normal, report::Compared, scenario::problem::Problem, targets::local::node::Scratch,
-    verdict::change::Changes,
+    verdicts::change::Changes,
 };
 use anyhow::Context as _;
 pub(crate) use request::Request;

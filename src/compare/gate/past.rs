@@ -5,7 +5,7 @@ use crate::{
         image::{cache, is_without_registries},
         image_store::Store,
     },
-    verdict::{Outcome, ScenarioResult, Verdict, survival::Fate},
+    verdicts::{Outcome, ScenarioResult, Verdict, survival::Fate},
 };
 use sha2::{Digest as _, Sha256};
 use std::{

@@ -1,12 +1,12 @@
 //! What the user asked of `gate`.
 
 use crate::{
-    config::Config,
+    config_file::Config,
     scenario::{
         problem::Problem,
         selection::{Choice, Selection},
     },
-    verdict::Exit,
+    verdicts::Exit,
 };
 use std::path::{Path, PathBuf};
 

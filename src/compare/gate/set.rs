@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     manifest::{Object, ObjectKey, compose::in_compose_words},
-    verdict::change::UNLESS_MIGRATED,
+    verdicts::change::UNLESS_MIGRATED,
 };
 use std::{collections::BTreeSet, path::PathBuf};
 

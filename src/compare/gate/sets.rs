@@ -20,7 +20,7 @@ use crate::{
         normal,
     },
     scenario::problem::Problem,
-    verdict::change::Changes,
+    verdicts::change::Changes,
 };
 use std::{
     collections::BTreeSet,

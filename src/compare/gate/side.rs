@@ -3,7 +3,7 @@
 use super::{diff::Diff, request::Request, version::Version};
 use crate::{
     base::{trust, trust::Confinement},
-    config::Config,
+    config_file::Config,
     manifest::{
         Listed, ManifestError, ManifestSet, Object, Releases,
         inputs::{InputGraph, Inputs},

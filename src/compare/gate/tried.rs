@@ -2,14 +2,14 @@
 
 use super::{past, request::Request, set::Set, state::State, uses::Uses, version::Version};
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::normal,
     scenario::{
         problem::Problem,
         selection::{Choice, Selection, child_report, child_report::Report},
     },
     targets::image::is_without_registries,
-    verdict::{ScenarioResult, Verdict, survival::Event},
+    verdicts::{ScenarioResult, Verdict, survival::Event},
 };
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};

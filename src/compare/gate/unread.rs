@@ -8,7 +8,7 @@ use crate::{
         relative,
     },
     scenario::problem::Problem,
-    verdict::change::Changes,
+    verdicts::change::Changes,
 };
 use std::{
     collections::BTreeSet,

@@ -3,11 +3,11 @@
 use super::{diff::reads, request::Request, set::Set, version::Version};
 use crate::{
     base::trust::{Confinement, REMEDY},
-    config,
-    config::Config,
+    config_file,
+    config_file::Config,
     manifest::embedded,
     scenario::problem::Problem,
-    verdict::change::Changes,
+    verdicts::change::Changes,
 };
 use anyhow::Context as _;
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ pub(super) fn confine(
             ..Confinement::default()
         });
     }
-    let name = asked.config.clone().unwrap_or_else(|| config::FILE.into());
+    let name = asked.config.clone().unwrap_or_else(|| config_file::FILE.into());
     let files = versions.each_ref().map(|version| version.folder.join(&name));
     if name.is_absolute() || !files.iter().any(|file| file.is_file()) {
         return Ok(());

@@ -2,7 +2,7 @@
 
 use super::set::Set;
 use crate::{
-    config::{Config, Use},
+    config_file::{Config, Use},
     manifest::{ManifestSet, ObjectKey, Roles},
 };
 use std::collections::BTreeMap;

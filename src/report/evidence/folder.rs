@@ -13,7 +13,7 @@ use crate::{
         time::rfc3339,
     },
     manifest::ManifestSet,
-    verdict::ScenarioResult,
+    verdicts::ScenarioResult,
 };
 use serde_json::{Value, json};
 use std::{
@@ -135,7 +135,7 @@ impl Evidence {
 #[cfg(test)]
 mod tests {
     use super::{super::writer::MOST, *};
-    use crate::verdict::Outcome;
+    use crate::verdicts::Outcome;
     use std::fs;
 
     fn begin(folder: &Path) -> Evidence {

@@ -3,7 +3,7 @@
 use super::{Clock, Evidence, EvidenceError, Excerpts, slug};
 use crate::{
     base::redact::Redactor,
-    verdict::{Outcome, ScenarioResult},
+    verdicts::{Outcome, ScenarioResult},
 };
 use nix::sys::statvfs::statvfs;
 use std::{
@@ -185,7 +185,7 @@ impl Redactor {
     }
 }
 
-fn texts_of(finding: &mut crate::verdict::finding::Finding) -> impl Iterator<Item = &mut String> {
+fn texts_of(finding: &mut crate::verdicts::finding::Finding) -> impl Iterator<Item = &mut String> {
     finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
 }
 
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn findings_and_retries_are_redacted() {
-        use crate::verdict::{
+        use crate::verdicts::{
             Verdict,
             finding::{Fix, Severity},
             survival::{Event, Fate, Survival},

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     plan::spec::{Coverage, Markdown},
     report::{coverage::summary, terminal::words, violation},
-    verdict::{Guarantee, REFUTED, finding::Severity},
+    verdicts::{Guarantee, REFUTED, finding::Severity},
 };
 use maud::{Markup, html};
 use std::collections::{BTreeSet, HashMap};

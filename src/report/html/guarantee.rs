@@ -12,7 +12,7 @@ use crate::{
         survival::paint,
         terminal::{BLOCKED, NOTES, notes, repeated, rows, sign, words},
     },
-    verdict::{Guarantee, History, Outcome, ScenarioResult, Standing, history::State},
+    verdicts::{Guarantee, History, Outcome, ScenarioResult, Standing, history::State},
 };
 use maud::{Markup, html};
 use std::{collections::BTreeSet, time::Duration};

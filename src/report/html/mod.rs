@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     plan::spec::Coverage,
-    verdict::{Ending, Guarantee, Outcome, Reported, ScenarioResult, Standing},
+    verdicts::{Ending, Guarantee, Outcome, Reported, ScenarioResult, Standing},
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub(super) use picture::summary as seen;

@@ -5,7 +5,7 @@
 
 use crate::{
     report::style::{Style, plural, seconds},
-    verdict::history::{Event, EventKind, History, Server, Span, State, Writes},
+    verdicts::history::{Event, EventKind, History, Server, Span, State, Writes},
 };
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -115,7 +115,7 @@ impl Picture {
         });
         let limit =
             history.limit.as_ref().map(|limit| scale.measure("limit", limit.span, false, format!("limit {}", short(limit.span.time()))));
-        let two = |two: &crate::verdict::history::TwoMasters| {
+        let two = |two: &crate::verdicts::history::TwoMasters| {
             scale.measure("two", two.span, false, format!("two writable masters for {}", short(two.span.time())))
         };
         Self {
@@ -306,7 +306,7 @@ pub(in crate::report) fn summary(history: &History) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::history::{Limit, Loss, Outage, Stood, TwoMasters};
+    use crate::verdicts::history::{Limit, Loss, Outage, Stood, TwoMasters};
     use rstest::rstest;
 
     fn span(from: u64, until: u64) -> Span {

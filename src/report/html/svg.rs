@@ -1,7 +1,7 @@
 //! Draws the picture of a fault as SVG within the page: it scales along the time only, so that texts keep their size.
 
 use super::picture::{BESIDE, Fate, Flag, Label, Lane, Measure, Part, Picture};
-use crate::verdict::history::{EventKind, State};
+use crate::verdicts::history::{EventKind, State};
 use maud::{Markup, html};
 use std::fmt::Write as _;
 

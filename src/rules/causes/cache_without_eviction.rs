@@ -6,7 +6,7 @@ use crate::{
         applications::{Origin, Use},
     },
     rules::{Facts, Rule, explanation::Explanation},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

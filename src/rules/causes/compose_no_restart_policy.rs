@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, Object},
     rules::{Facts, Rule, explanation::Explanation},
     survival::Event,
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

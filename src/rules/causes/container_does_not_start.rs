@@ -7,7 +7,7 @@ use crate::{
         view::ProblemKind,
         wordings::{Logged, refused_lines},
     },
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, gives_disks, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{view::ProblemKind, wordings::Logged},
-    verdict::{finding::Finding, survival::Cause},
+    verdicts::{finding::Finding, survival::Cause},
 };
 
 pub(super) const RULE: Rule = Rule {

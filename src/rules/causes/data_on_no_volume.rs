@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::persistence::Storage,
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{events::Destroys, persistence::Storage},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

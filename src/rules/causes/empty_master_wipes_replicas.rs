@@ -7,7 +7,7 @@ use crate::{
         view::{Member, View},
         wordings::Logged,
     },
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -4,7 +4,7 @@ use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{capacity::size, result::Limit, wordings::Logged},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, Place},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -10,7 +10,7 @@ use crate::{
         view::ProblemKind,
         wordings::Logged,
     },
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Edit, Object},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{events::Replacement, result::SymptomKind, wordings::Logged},
-    verdict::{finding::Finding, survival::Cause},
+    verdicts::{finding::Finding, survival::Cause},
 };
 
 pub(super) const RULE: Rule = Rule {

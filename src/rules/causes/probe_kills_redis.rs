@@ -4,7 +4,7 @@ use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{capacity::size, result::Limit, view::ProblemKind, wordings::Logged},
-    verdict::finding::{Finding, FixKind},
+    verdicts::finding::{Finding, FixKind},
 };
 use serde_json::json;
 

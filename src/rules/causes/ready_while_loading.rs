@@ -4,7 +4,7 @@ use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::Limit,
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, Source},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{view::ProblemKind, wordings::Logged},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -7,7 +7,7 @@ use crate::{
     },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::wordings::Logged,
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, roles::Server},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::wordings::Logged,
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use crate::{
         view::{Member, Monitor},
         wordings::Logged,
     },
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -10,7 +10,7 @@ use crate::{
         Event,
         view::{ProblemKind, View},
     },
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

@@ -6,7 +6,7 @@ use crate::{
         roles::{Server, Setting},
     },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

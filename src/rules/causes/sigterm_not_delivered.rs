@@ -12,7 +12,7 @@ use crate::{
         signs::{Sign, SignKind},
     },
     survival::{observation::Log, wordings::Logged},
-    verdict::{finding::Finding, survival::Cause},
+    verdicts::{finding::Finding, survival::Cause},
 };
 
 pub(super) const RULE: Rule = Rule {

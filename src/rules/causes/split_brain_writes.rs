@@ -4,7 +4,7 @@ use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{observation::Observation, result::SymptomKind, view::Topology},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {

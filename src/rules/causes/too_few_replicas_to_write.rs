@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Edit, Source},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use std::cmp::Ordering;
 

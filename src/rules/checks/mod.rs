@@ -11,7 +11,7 @@ use crate::{
         roles::{Redis, Sentinel, Server},
     },
     rules::{Facts, Rule, conclude, draft::Draft, explanation::Explanation},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use serde_json::Value;
 

@@ -62,7 +62,7 @@ fn set(example: &str) -> ManifestSet {
     ManifestSet::parse(&objects.iter().map(|object| format!("---\n{object}\n")).collect::<String>(), "example.yaml").expect("a set")
 }
 
-fn findings(set: &ManifestSet) -> Vec<crate::verdict::finding::Finding> {
+fn findings(set: &ManifestSet) -> Vec<crate::verdicts::finding::Finding> {
     let applications = Applications::of_set(set);
     check(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false))
 }
@@ -96,7 +96,7 @@ fn a_fault_is_an_error_or_names_its_assumption(#[case] id: &str, #[case] example
     assert_eq!(finding.text.contains(&format!("This assumes that {}", assumption.unwrap_or_default())), assumption.is_some(), "{finding}");
 }
 
-fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdict::finding::Finding) -> String {
+fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdicts::finding::Finding) -> String {
     Edit::apply(yaml, &repairs::edits(set, &Usage::default(), finding).expect("a repair")).expect("edits that fit")
 }
 

@@ -14,7 +14,7 @@ use crate::{
         roles::{Monitor, Redis, Runs, Server, server_commands, with_arguments},
     },
     rules::{Facts, Rule},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 pub(super) use proposal::add_cautions;
 use serde_json::{Value, json};

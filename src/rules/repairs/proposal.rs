@@ -4,7 +4,7 @@ use super::{edits, guard};
 use crate::{
     manifest::{Edit, Index, ManifestSet, Object, addressed, json::every_text},
     rules::{Facts, Rule, push_new},
-    verdict::finding::{Basis, Finding, Fix, Severity},
+    verdicts::finding::{Basis, Finding, Fix, Severity},
 };
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ use crate::{
     report::evidence::slug,
     survival::{events::Needs, run::unmet_need},
     targets::{Target, TargetError},
-    verdict::survival,
+    verdicts::survival,
 };
 use async_trait::async_trait;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};

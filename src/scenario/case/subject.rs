@@ -1,7 +1,7 @@
 //! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
 
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::{
         BuildRepair, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
         applications::{Applications, RunApplications, Workers},
@@ -12,7 +12,7 @@ use crate::{
     },
     plan::spec::System,
     targets::WithoutProgram,
-    verdict::{Cause, survival::Survival},
+    verdicts::{Cause, survival::Survival},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@ use crate::{
         case::{Case, DEPLOYS},
         steps::Advice,
     },
-    verdict::{
+    verdicts::{
         Outcome, ScenarioResult,
         finding::{Finding, Severity},
     },

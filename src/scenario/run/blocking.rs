@@ -3,7 +3,7 @@
 use super::side_checks::Depth;
 use crate::{
     scenario::case::{Case, DEPLOYS, METRICS},
-    verdict::{Outcome, ScenarioResult, step_and_message, without_names},
+    verdicts::{Outcome, ScenarioResult, step_and_message, without_names},
 };
 use cucumber::gherkin::{Step, StepType};
 
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::{
         plan::spec::Scenario,
-        verdict::{StepResult, finding::Finding},
+        verdicts::{StepResult, finding::Finding},
     };
     use std::{sync::Arc, time::Duration};
 

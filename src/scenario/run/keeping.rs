@@ -6,7 +6,7 @@ use crate::{
         steps::{Step, World},
     },
     targets::{ContainerRef, Target},
-    verdict::{Outcome, ScenarioResult},
+    verdicts::{Outcome, ScenarioResult},
 };
 use std::{
     cell::{Cell, RefCell},

@@ -17,7 +17,7 @@ use crate::{
         steps::{Circumstance, Failure, World, fix_of_step, nearest, within_scenario},
     },
     survival::traffic::Progress,
-    verdict::{Outcome, ScenarioResult, StepResult, finding::Finding},
+    verdicts::{Outcome, ScenarioResult, StepResult, finding::Finding},
 };
 use cucumber::{World as _, gherkin::StepType, step::Collection};
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};

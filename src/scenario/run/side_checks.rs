@@ -3,7 +3,7 @@
 use crate::{
     scenario::case::{Case, METRICS, VARIANT},
     targets::Capability,
-    verdict::{Outcome, ScenarioResult, finding::Gap},
+    verdicts::{Outcome, ScenarioResult, finding::Gap},
 };
 use cucumber::gherkin::StepType;
 use std::collections::BTreeMap;
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
     use crate::{
         plan::spec::Scenario,
-        verdict::{Standing, Verdict},
+        verdicts::{Standing, Verdict},
     };
     use cucumber::gherkin::Step;
     use std::sync::Arc;

@@ -4,7 +4,7 @@ use crate::{
     plan::{built_in, mutants::Mutant},
     scenario::case::{Case, Subject},
     targets::Manner,
-    verdict::{
+    verdicts::{
         Fate, MutantResult, Outcome, ScenarioResult,
         finding::{Finding, Severity},
     },

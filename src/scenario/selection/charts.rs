@@ -1,7 +1,7 @@
 //! What the user says about every Helm chart of a run.
 
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::{ChartOptions, redacted_set},
     targets::image::cache,
 };

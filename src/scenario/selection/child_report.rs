@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::STILL_RUNNING,
-    verdict::{ScenarioResult, Verdict},
+    verdicts::{ScenarioResult, Verdict},
 };
 use anyhow::Context as _;
 use serde::Deserialize;

@@ -1,6 +1,6 @@
 //! An event or a group of events that the user chose.
 
-use crate::verdict::survival::Event;
+use crate::verdicts::survival::Event;
 use std::fmt;
 
 /// One value of `--event`.

@@ -7,7 +7,7 @@ pub(crate) mod home;
 mod subjects;
 
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest,
     manifest::{STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
     plan::{built_in, built_in::BuiltIn},

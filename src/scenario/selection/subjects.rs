@@ -6,7 +6,7 @@ use super::{
     near,
 };
 use crate::{
-    config::Config,
+    config_file::Config,
     manifest::{
         ManifestError,
         guard::real,

@@ -9,7 +9,7 @@ use crate::{
         case::Case,
         steps::{Failure, World, phrase::doc_comment},
     },
-    verdict::finding::{Finding, Fix},
+    verdicts::finding::{Finding, Fix},
 };
 use cucumber::step::{CaptureName, Location};
 

@@ -5,7 +5,7 @@ use crate::{
     rules,
     scenario::steps::{Failure, Step, World, stage::names},
     survival::traffic::{Answer, was_not_sent},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 use cucumber::{
     gherkin::{self, StepType},

@@ -4,7 +4,7 @@ use crate::{
     base::wait::TimedOut,
     manifest::{ManifestError, Place},
     targets::{Capability, TargetError, Unsupported},
-    verdict::{
+    verdicts::{
         Cause, Outcome,
         finding::{Finding, Fix},
     },

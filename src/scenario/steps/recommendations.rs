@@ -2,7 +2,7 @@
 
 use crate::{
     scenario::steps::{Circumstance, Failure, Step, World},
-    verdict::{Outcome, finding::Finding},
+    verdicts::{Outcome, finding::Finding},
 };
 use cucumber::{
     gherkin::{self, StepType},

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     base::redact::Redactor,
-    config::login::ClientConfig,
+    config_file::login::ClientConfig,
     manifest::{
         ManifestSet, Roles, Workload,
         roles::{Config, ContainerId, Server},

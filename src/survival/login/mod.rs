@@ -7,7 +7,7 @@ mod probe;
 
 use crate::{
     base::redact::Redactor,
-    config::Config,
+    config_file::Config,
     manifest::{ManifestSet, Roles, roles::Server},
     survival::traffic::{Client, Endpoint, TrafficError},
     targets::{ContainerRef, Target},

@@ -40,7 +40,7 @@ use super::{
 };
 use crate::{
     base::{redact::Redactor, wait, wait::Poll},
-    config::Config,
+    config_file::Config,
     manifest::{ManifestSet, Object, Roles, applications::Usage, roles},
     survival::{
         traffic,

@@ -27,7 +27,7 @@ const CIRCLES: &[(&str, &[&str])] = &[
     ("src/targets/local/control/controllers", &["claims", "scheduler"]),
     ("src/targets/local/control/kubelet", &["container", "pod"]),
     ("src/targets/local/runtime", &["cgroup", "container", "facts", "running"]),
-    ("src/verdict", &["survival", "workers"]),
+    ("src/verdicts", &["survival", "workers"]),
 ];
 
 /// The names of a path below `crate`.

@@ -5,7 +5,7 @@ use crate::{
     base::redact::Redactor,
     report::evidence::Clock,
     targets::fake::Fake,
-    verdict::{Outcome, ScenarioResult},
+    verdicts::{Outcome, ScenarioResult},
 };
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use crate::{
     },
     manifest::{Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer},
     rules::{Facts, check},
-    verdict::finding::{Finding, Severity},
+    verdicts::finding::{Finding, Severity},
 };
 use serde_json::Value;
 use std::collections::BTreeSet;

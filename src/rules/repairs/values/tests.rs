@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     manifest::{ManifestSet, Roles, applications::Usage, embedded},
-    verdict::finding::Fix,
+    verdicts::finding::Fix,
 };
 use rstest::rstest;
 use std::fs;

@@ -16,7 +16,7 @@ use crate::{
         fault::FaultError,
         run::{FaultKind, Goal, Run, Victim},
     },
-    verdict::history::{Event, EventKind, Limit, Span},
+    verdicts::history::{Event, EventKind, Limit, Span},
 };
 use cucumber::{then, when};
 pub(super) use failover::RECONNECT;

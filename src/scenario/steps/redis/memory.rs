@@ -272,7 +272,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     }
     let note = format!("{} whole streams were evicted", pressure.evicted);
     world.stage.note(note);
-    world.stage.note(format!("{}Redis evicts whole streams, never their old entries", crate::verdict::REFUTED));
+    world.stage.note(format!("{}Redis evicts whole streams, never their old entries", crate::verdicts::REFUTED));
     Ok(())
 }
 

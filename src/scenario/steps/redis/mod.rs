@@ -17,7 +17,7 @@ use crate::{
         wordings::Logged,
     },
     targets::Target,
-    verdict::REFUTED,
+    verdicts::REFUTED,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
@@ -365,7 +365,7 @@ fn may_write_to_a_volume_of_roots(world: &World) -> Step<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::Outcome;
+    use crate::verdicts::Outcome;
 
     const SHELL: &str = "Name:\tsh\nUid:\t0\t0\t0\t0\n";
     const SERVER: &str = "Name:\tredis-server\nUid:\t999\t999\t999\t999\nNoNewPrivs:\t1\n";

@@ -19,7 +19,7 @@ use crate::{
         Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
         status::{ContainerKind, ContainerStatus},
     },
-    verdict::Cause,
+    verdicts::Cause,
 };
 use std::{collections::BTreeSet, future::Future, time::Duration};
 

@@ -13,7 +13,7 @@ use crate::{
         run::{Plan, peers, unmet_need},
     },
     targets::Skip,
-    verdict::survival::Survival,
+    verdicts::survival::Survival,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;

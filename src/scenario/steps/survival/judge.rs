@@ -14,7 +14,7 @@ use crate::{
         run::{Plan, Run},
     },
     targets::Refusal,
-    verdict::{
+    verdicts::{
         Outcome, ScenarioResult,
         finding::Finding,
         survival::{Cause, Details, Survival},

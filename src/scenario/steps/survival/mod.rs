@@ -18,7 +18,7 @@ use crate::{
         run::{Inject, Run},
         traffic::{Comparison, Ledger, Observation, json_lines},
     },
-    verdict::{history::Outage, survival::Survival},
+    verdicts::{history::Outage, survival::Survival},
 };
 use cucumber::{given, then, when};
 pub(super) use diagnose::unless_stalled;

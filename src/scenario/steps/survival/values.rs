@@ -2,9 +2,10 @@
 
 use crate::{
     manifest::{Index, Place, Releases, Roles, addressed},
-    rules::{self, Diagnosis, Facts},
+    rules,
+    rules::{Diagnosis, Facts},
     survival::{observation::Observation, result::Symptom, run::Plan},
-    verdict::finding::Finding,
+    verdicts::finding::Finding,
 };
 
 /// Where each finding points if places are the addresses of fields. The rules are pure, so they find the same again.

@@ -18,7 +18,7 @@ use crate::{
         run::{Goal, Run},
     },
     targets::{Skip, TargetError, apply_accepted},
-    verdict::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
+    verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
 };
 use cucumber::{given, then};
 use std::{collections::BTreeSet, time::Duration};

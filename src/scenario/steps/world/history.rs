@@ -7,7 +7,7 @@ use crate::{
         run::Run,
         traffic::{Comparison, Ledger, Observation, Standing, Write},
     },
-    verdict::history::{Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters, Writes},
+    verdicts::history::{Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters, Writes},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -20,7 +20,7 @@ use crate::{
     },
     survival::traffic::Progress,
     targets::{ContainerRef, Target},
-    verdict::Outcome,
+    verdicts::Outcome,
 };
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;

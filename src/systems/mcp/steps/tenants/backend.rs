@@ -2,7 +2,7 @@
 
 use super::{Register, Server};
 use crate::{
-    config::mcp::ServerKind,
+    config_file::mcp::ServerKind,
     manifest::words,
     scenario::steps::{
         Step, World,
@@ -191,7 +191,7 @@ async fn the_tenant_has_an_object_store(world: &mut World, tenant: String, bucke
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::mcp::PLACEHOLDERS;
+    use crate::config_file::mcp::PLACEHOLDERS;
 
     #[test]
     fn every_placeholder_of_the_config_file_has_a_value() {

@@ -8,7 +8,7 @@ use super::{
     tools::{Invocation, Purpose},
 };
 use crate::{
-    config::mcp::ServerKind,
+    config_file::mcp::ServerKind,
     scenario::steps::{Failure, Step, World, phrase::rows},
     survival::traffic::Called,
 };

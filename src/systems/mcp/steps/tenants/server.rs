@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     base::wait::{Look, Until},
-    config::{
+    config_file::{
         FILE,
         mcp::{ServerConfig, ServerKind},
     },

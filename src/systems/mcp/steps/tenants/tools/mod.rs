@@ -3,7 +3,7 @@
 use super::backend::port;
 use crate::{
     base::redact::names::{Kind, usual_words},
-    config::mcp::{ServerKind, ToolConfig},
+    config_file::mcp::{ServerKind, ToolConfig},
     manifest::words,
     survival::traffic::Tool,
 };

@@ -3,7 +3,7 @@
 use super::{Change, Changes, Found, Turn};
 use crate::{
     survival::Event,
-    verdict::finding::{Basis, Finding, Severity},
+    verdicts::finding::{Basis, Finding, Severity},
 };
 use std::collections::BTreeSet;
 

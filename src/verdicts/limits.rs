@@ -110,7 +110,7 @@ impl ScenarioResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::Exit;
+    use crate::verdicts::Exit;
     use rstest::rstest;
 
     #[rstest]

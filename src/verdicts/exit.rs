@@ -334,7 +334,7 @@ mod tests {
     use super::*;
     use crate::{
         targets::Capability,
-        verdict::{MutantResult, Outcome, ScenarioResult},
+        verdicts::{MutantResult, Outcome, ScenarioResult},
     };
     use rstest::rstest;
 

@@ -58,7 +58,7 @@ pub(super) fn names_workload(wanted: &str, kind: &str, namespace: &str, name: &s
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
+    use crate::config_file::Config;
 
     #[rstest::rstest]
     #[case("password-env: A, password-file: a", "not both")]

@@ -1,7 +1,7 @@
 //! The exit code of a comparison, and its reason.
 
 use super::{Change, Changes, Found, Turn};
-use crate::verdict::{Ending, Exit, finding::Severity, survival::Fate};
+use crate::verdicts::{Ending, Exit, finding::Severity, survival::Fate};
 
 impl Changes {
     /// Those that turned out in one of these ways.

@@ -267,7 +267,7 @@ impl Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::survival::Event;
+    use crate::verdicts::survival::Event;
 
     #[rstest::rstest]
     #[case("after 31 s: redis-2 is not in sync", &["replica-cannot-log-in"])]

@@ -90,7 +90,7 @@ impl Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::{Exit, change::Changes};
+    use crate::verdicts::{Exit, change::Changes};
 
     fn verdict(scenarios: &[&ScenarioResult]) -> Verdict {
         Verdict { scenarios: scenarios.iter().copied().cloned().collect(), ..Verdict::default() }
