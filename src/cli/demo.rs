@@ -143,7 +143,7 @@ impl Demo {
         let what = self.what();
         let mut config = arguments.config()?;
         // The tour shows the built-in systems, whatever the user's are called.
-        config.systems.retain(|_, _| !self.tour);
+        config.systems.own.retain(|_, _| !self.tour);
         let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
         let of_selection = session.remarks().into_iter().filter(|_| !self.tour);
         let scenarios = if self.tour { Self::run_tour(&mut session)? } else { self.run_scenes(&mut session, &style) };

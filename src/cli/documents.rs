@@ -1,8 +1,7 @@
 //! `--document`: the Markdown files in which the systems of a run make their promises.
 
-use super::{Arguments, Problem, session::Session};
+use super::{Problem, session::Session};
 use crate::{
-    config_file,
     config_file::Config,
     plan::{
         built_in,
@@ -27,9 +26,9 @@ pub(super) type Documents = BTreeMap<String, Vec<Markdown>>;
 
 impl DocumentFlags {
     /// Reads the documents of the systems among `names`. The flag replaces those of the config file.
-    pub(super) fn read(&self, arguments: &Arguments, config: &Config, names: &[String]) -> Result<Documents, Problem> {
-        let is_system = |name: &String| config.systems.contains_key(name) || built_in::find(name).is_some();
-        let mut files = config_file::documents(arguments.config.as_deref()).map_err(Problem::usage)?;
+    pub(super) fn read(&self, config: &Config, names: &[String]) -> Result<Documents, Problem> {
+        let is_system = |name: &String| config.systems.own.contains_key(name) || built_in::find(name).is_some();
+        let mut files = config.systems.documents.clone();
         if let Some(name) = files.keys().find(|name| !is_system(name)) {
             return Err(Problem::usage(format!("systems.{name} in the config file is not built in; add `features` and `manifests`")));
         }

@@ -69,7 +69,7 @@ impl Init {
         if let Some(example) = example {
             create(Path::new(FEATURE), &feature(example), &mut out)?;
         }
-        let system = example.filter(|_| is_new || config.systems.contains_key(SYSTEM));
+        let system = example.filter(|_| is_new || config.systems.own.contains_key(SYSTEM));
         let _ = writeln!(out, "\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n", config_file.display());
         let _ = writeln!(out, "  {}", command_line(["verify", "."].into_iter()));
         out.extend(system.map(|_| format!("  {}\n", command_line(["verify", SYSTEM].into_iter()))));

@@ -96,7 +96,7 @@ impl Mutate {
             self.what.selection().takes(mutant.guarantee)
                 && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
         });
-        trials.retain(|trial| match (trial.baseline[0].event().map(|event| event.spec().needs), &trial.mutant.change) {
+        trials.retain(|trial| match (trial.baseline[0].tagged_event().map(|event| event.spec().needs), &trial.mutant.change) {
             // No application of the user's starts without --run-applications.
             _ if trial.baseline[0].runs_applications() => has_example_worker(&trial.system),
             _ if has_example_worker(&trial.system) && self.what.selection().names_given().is_empty() => false,
@@ -137,7 +137,7 @@ impl Mutate {
             for at in chosen {
                 tried[at].extend(changed.by_ref().take(of_round(&trials[at]).len()));
             }
-            results = trials.iter().zip(&tried).map(|(trial, own)| trial.result(&of_baseline(trial), own)).collect();
+            results = trials.iter().zip(&tried).map(|(trial, own)| trial.judge(&of_baseline(trial), own)).collect();
         }
         let interrupted = session.interrupted();
         if interrupted {

@@ -134,7 +134,7 @@ impl Session {
         if self.subjects.all.is_empty() {
             return Vec::new();
         }
-        let name = |case: &Case| match case.event() {
+        let name = |case: &Case| match case.tagged_event() {
             Some(event) => event.alias().filter(|_| self.wait_for(case.subject.is_of_compose())).unwrap_or(event.name()).to_owned(),
             None => case.guarantee.clone(),
         };

@@ -14,7 +14,6 @@ use super::{
     what::What,
 };
 use crate::{
-    config_file,
     config_file::{Config, Use},
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
@@ -158,25 +157,25 @@ impl Verify {
     }
 
     /// The same with the applications of the config file. `gate` and `fix` decide on those themselves.
-    fn what_runs(&self, arguments: &Arguments, config: &Config) -> Result<What, Problem> {
+    fn what_runs(&self, config: &Config) -> What {
         let mut what = self.what(config);
         if what.applications.is_none() && !self.for_comparison {
-            what.applications = config_file::run_applications(arguments.config.as_deref()).map_err(Problem::usage)?;
+            what.applications.clone_from(&config.run_applications);
         }
-        Ok(what)
+        what
     }
 
-    pub(super) fn documents(&self, arguments: &Arguments, config: &Config) -> Result<Documents, Problem> {
+    pub(super) fn documents(&self, config: &Config) -> Result<Documents, Problem> {
         if self.for_comparison {
             return Ok(Documents::new());
         }
-        self.documents.read(arguments, config, &self.what(config).selection().names(config)?)
+        self.documents.read(config, &self.what(config).selection().names(config)?)
     }
 
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<What, Problem> {
         let config = arguments.config()?;
-        let what = self.what_runs(arguments, &config)?;
+        let what = self.what_runs(&config);
         what.selection().check_applications()?;
         let names = what.selection().names(&config)?;
         match &self.from {
@@ -195,7 +194,7 @@ impl Verify {
             _ => {}
         }
         limits::check(&config)?;
-        self.documents(arguments, &config)?;
+        self.documents(&config)?;
         if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
             return Err(Problem::usage(format!("--require {event} needs that event: add --event {event}")));
         }
@@ -219,14 +218,14 @@ impl Verify {
         // A limit that is not met needs its cause.
         config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
-        let what = self.what_runs(arguments, &config)?;
-        let documents = self.documents(arguments, &config)?;
+        let what = self.what_runs(&config);
+        let documents = self.documents(&config)?;
         let mut session = Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
         let mut coverage = documents::coverage(&session, documents);
         let mut cases = session.wait_for(self.cases(&session.subjects, &config));
         let mut plan = Plan::select(&self.tests, &what.place, &mut cases);
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
-            let is_its_event = |event| cases[index].event() == Some(event);
+            let is_its_event = |event| cases[index].tagged_event() == Some(event);
             // Only the whole run can leave a limit unmeasured.
             let judge =
                 |scenarios| Run { unmeasured: None, ..self.judge(arguments, &config, &session, &coverage, scenarios, is_its_event) };
@@ -269,7 +268,7 @@ impl Verify {
         let spare = tempfile::tempdir().context("no temporary folder can be created")?;
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-        let subjects = runtime.block_on(Box::pin(self.what_runs(arguments, &config)?.selection().subjects(&config, spare.path())))?;
+        let subjects = runtime.block_on(Box::pin(self.what_runs(&config).selection().subjects(&config, spare.path())))?;
         let cases = runtime.block_on(self.cases(&subjects, &config));
         let reason = match subjects.without_redis.join("; ") {
             reason if !reason.is_empty() => reason,
@@ -295,7 +294,7 @@ impl Verify {
         }
         // An event that was asked for gets an answer, even if it cannot happen.
         let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
-        let (asked, others) = possible.into_iter().partition::<Vec<_>, _>(|case| case.event().is_some_and(is_named));
+        let (asked, others) = possible.into_iter().partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
         Case::without_redis([asked, Case::applicable(others).await].concat(), &self.unchanged)
     }
 

@@ -115,7 +115,7 @@ impl What {
 
     /// The same for the current folder, if it names nothing and the config file has no system.
     pub(super) fn or_here(&self, config: &Config) -> Self {
-        let is_open = self.names.is_empty() && self.manifests.is_none() && config.systems.is_empty();
+        let is_open = self.names.is_empty() && self.manifests.is_none() && config.systems.own.is_empty();
         Self { names: if is_open { vec![".".into()] } else { self.names.clone() }, ..self.clone() }
     }
 
@@ -124,13 +124,13 @@ impl What {
         if !self.names.is_empty() || self.manifests.is_some() {
             return self.clone();
         }
-        let paths = config.limits.keys().chain(config.systems.values().map(|system| &system.manifests));
+        let paths = config.limits.keys().chain(config.systems.own.values().map(|system| &system.manifests));
         let paths: BTreeMap<PathBuf, &PathBuf> = paths.map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path)).collect();
         let outermost = paths.iter().filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
-        let is_system = |name: &str| config.systems.contains_key(name) || built_in::find(name).is_some();
+        let is_system = |name: &str| config.systems.own.contains_key(name) || built_in::find(name).is_some();
         let paths =
             outermost.map(|(_, path)| path.display().to_string()).map(|path| if is_system(&path) { format!("./{path}") } else { path });
-        self.with_names(config.systems.keys().cloned().chain(paths).collect()).or_here(config)
+        self.with_names(config.systems.own.keys().cloned().chain(paths).collect()).or_here(config)
     }
 
     pub(super) fn selection(&self) -> Selection {

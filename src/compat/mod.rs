@@ -1,8 +1,12 @@
-//! Keeps the paths and methods of released versions of the library working. Only `src/lib.rs` imports it.
+//! Keeps the paths, types and methods of released versions of the library working. Only `src/lib.rs` imports it.
 //!
 //! Each module here has a released name. It offers the public items of the module that has moved, and those that have left it.
+//! Four types keep their released shape here, and are converted to the engine's: the config, a scenario's result, changes and events.
 
+pub mod config;
+mod conversions;
 mod methods;
+pub mod verdict;
 
 pub use crate::targets as target;
 
@@ -68,16 +72,6 @@ pub mod spec {
 /// Moved to `scenario::case`.
 pub mod case {
     pub use crate::scenario::case::*;
-}
-
-/// Moved to `config_file`.
-pub mod config {
-    pub use crate::config_file::*;
-}
-
-/// Moved to `verdicts`.
-pub mod verdict {
-    pub use crate::verdicts::*;
 }
 
 /// Moved to `report::evidence`.

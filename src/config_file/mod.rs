@@ -1,6 +1,5 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how registries are reached; unknown keys are errors.
 
-mod applications;
 pub mod login;
 pub mod mcp;
 mod systems;
@@ -14,7 +13,6 @@ use crate::{
     },
     targets::image_store::{ImageError, Registries},
 };
-pub(crate) use applications::run_applications;
 use bytesize::ByteSize;
 use serde::Deserialize;
 use std::{
@@ -23,7 +21,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-pub(crate) use systems::documents;
+pub(crate) use systems::Systems;
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
@@ -33,45 +31,46 @@ const MOST: u64 = 1 << 20;
 /// What a user configures.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Config {
+pub(crate) struct Config {
     /// Findings that `check` waives, and that `gate` lets pass in the change that adds the entry.
     #[serde(default)]
-    pub accept: Vec<Acceptance>,
+    pub(crate) accept: Vec<Acceptance>,
     /// Logins that the manifests do not hold.
     #[serde(default)]
-    pub clients: Vec<login::ClientConfig>,
+    pub(crate) clients: Vec<login::ClientConfig>,
     /// The memory and disk that the events which fill Redis share. Default: 8 GiB; never more than a third of what is free.
     #[serde(default, rename = "data-budget")]
-    pub data_budget: Option<ByteSize>,
+    pub(crate) data_budget: Option<ByteSize>,
     /// The data set of `disk-full` and `restart-at-capacity`. Default: what the manifests allow.
     #[serde(default, rename = "data-size")]
-    pub data_size: Option<ByteSize>,
+    pub(crate) data_size: Option<ByteSize>,
     /// Image as the manifests name it → program on this machine that stands for it.
     #[serde(default)]
-    pub images: BTreeMap<String, PathBuf>,
+    pub(crate) images: BTreeMap<String, PathBuf>,
     /// What cannot be discovered about the user's MCP servers.
     #[serde(default)]
-    pub mcp: mcp::McpConfig,
+    pub(crate) mcp: mcp::McpConfig,
     /// Where images come from.
     #[serde(default)]
-    pub registries: RegistryConfig,
-    /// Name → where its features and manifests lie.
-    #[serde(default, deserialize_with = "systems::own")]
-    pub systems: BTreeMap<String, SystemPaths>,
+    pub(crate) registries: RegistryConfig,
+    /// The workloads that run beside Redis: empty for all, `None` for none.
+    #[serde(default, rename = "run-applications", deserialize_with = "workloads")]
+    pub(crate) run_applications: Option<Vec<String>>,
+    /// The user's own systems, and the documents of any system.
+    #[serde(default)]
+    pub(crate) systems: Systems,
     /// Path → what `verify` requires of each Redis at or below it.
     #[serde(default)]
-    pub limits: BTreeMap<PathBuf, PathLimits>,
+    pub(crate) limits: BTreeMap<PathBuf, PathLimits>,
     /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME` of a Redis workload → what it is used for.
     #[serde(default, deserialize_with = "uses")]
-    pub uses: BTreeMap<String, Use>,
+    pub(crate) uses: BTreeMap<String, Use>,
     /// Findings are reported even if they do not matter for the use. The command line sets this.
     #[serde(skip)]
-    #[doc(hidden)]
-    pub all_findings: bool,
+    pub(crate) all_findings: bool,
     /// No wait is shortened. The command line sets this.
     #[serde(skip)]
-    #[doc(hidden)]
-    pub real_time: bool,
+    pub(crate) real_time: bool,
 }
 
 /// A finding that the user has dealt with.
@@ -88,6 +87,19 @@ pub struct Acceptance {
 /// The key may have only comments below it.
 fn uses<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, Use>, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+fn workloads<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "`run-applications` is true, false or a list of workloads")]
+    enum Setting {
+        All(bool),
+        Named(Vec<String>),
+    }
+    Ok(match Setting::deserialize(deserializer)? {
+        Setting::All(is_on) => is_on.then(Vec::new),
+        Setting::Named(names) => Some(names).filter(|names| !names.is_empty()),
+    })
 }
 
 fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
@@ -221,19 +233,13 @@ impl Config {
     }
 
     /// The file that was named, or else the one in the current folder, or else an empty configuration.
-    ///
-    /// # Errors
-    /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.
-    pub fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
-        located(named).map_or_else(|| Ok(Self::default()), Self::read)
+    pub(crate) fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
+        named.or_else(|| Some(Path::new(FILE)).filter(|path| path.exists())).map_or_else(|| Ok(Self::default()), Self::read)
     }
 
     /// Reads a file; its paths are relative to it.
-    ///
-    /// # Errors
-    /// As [`Config::find`].
-    pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let mut config = parse::<applications::File>(&text_of(path)?, path)?.config;
+    pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
+        let mut config = parse(&text_of(path)?, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
         for (image, program) in &mut config.images {
             // A bare name is looked up in PATH when it is started.
@@ -248,9 +254,12 @@ impl Config {
             *authority = existing(folder, authority, path, "registries.authorities".into())?;
         }
         config.registries.registries().check().map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
-        for (name, system) in &mut config.systems {
+        for (name, system) in &mut config.systems.own {
             system.features = existing(folder, &system.features, path, format!("systems.{name}.features"))?;
             system.manifests = existing(folder, &system.manifests, path, format!("systems.{name}.manifests"))?;
+        }
+        for document in config.systems.documents.values_mut().flatten() {
+            *document = folder.join(&*document);
         }
         for (manifests, limits) in std::mem::take(&mut config.limits) {
             config.limits.insert(existing(folder, &manifests, path, "limits".into())?, limits);
@@ -266,11 +275,6 @@ fn names_redis(name: &str, key: &ObjectKey) -> bool {
         .any(|name| login::names_workload(name, &key.kind, &key.namespace, &key.name))
 }
 
-/// The file that was named, or else the one in the current folder.
-fn located(named: Option<&Path>) -> Option<&Path> {
-    named.or_else(|| Some(Path::new(FILE)).filter(|path| path.exists()))
-}
-
 fn text_of(path: &Path) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
     let length = fs::metadata(path).map_err(unreadable)?.len();
@@ -280,10 +284,10 @@ fn text_of(path: &Path) -> Result<String, ConfigError> {
     fs::read_to_string(path).map_err(unreadable)
 }
 
-fn parse<T: serde::de::DeserializeOwned + Default>(text: &str, path: &Path) -> Result<T, ConfigError> {
+fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
     let only_comments = text.lines().all(|line| line.trim().is_empty() || line.trim_start().starts_with('#'));
     if only_comments {
-        return Ok(T::default());
+        return Ok(Config::default());
     }
     serde_saphyr::from_str(text).map_err(|error| {
         let place = match error.location() {
@@ -319,7 +323,17 @@ mod tests {
             .expect("written");
         let config = Config::read(&path).expect("valid");
         assert_eq!(config.images["registry.example/app:1"], Path::new("my-app"));
-        assert_eq!(config.systems["shop"].manifests, folder.path().join("k8s"));
+        assert_eq!(config.systems.own["shop"].manifests, folder.path().join("k8s"));
+    }
+
+    #[rstest]
+    #[case("true", Some(""))]
+    #[case("[worker, shop/db]", Some("worker shop/db"))]
+    #[case("false", None)]
+    #[case::an_empty_list_allows_nothing("[]", None)]
+    fn the_applications_are_all_some_or_none(#[case] value: &str, #[case] expected: Option<&str>) {
+        let config = parse(&format!("run-applications: {value}\n"), Path::new("c.yaml")).expect("valid");
+        assert_eq!(config.run_applications.map(|names| names.join(" ")).as_deref(), expected);
     }
 
     #[rstest]
@@ -337,7 +351,7 @@ mod tests {
     #[case::no_yaml("images: [\n", "c.yaml:", "")]
     #[case::same_key_twice("images: {}\nimages: {}\n", "c.yaml:2:1", "images")]
     fn what_is_wrong_is_named_with_its_line(#[case] text: &str, #[case] place: &str, #[case] word: &str) {
-        let error = parse::<applications::File>(text, Path::new("c.yaml")).map(drop).expect_err("invalid").to_string();
+        let error = parse(text, Path::new("c.yaml")).map(drop).expect_err("invalid").to_string();
         assert!(error.starts_with(place), "{error}");
         assert!(error.contains(word), "{error}");
         assert!(!error.contains('\n'), "{error}");
@@ -352,7 +366,7 @@ mod tests {
 
     #[test]
     fn a_file_of_comments_configures_nothing() {
-        assert_eq!(parse::<Config>("# later\n\n", Path::new("c.yaml")).expect("valid"), Config::default());
+        assert_eq!(parse("# later\n\n", Path::new("c.yaml")).expect("valid"), Config::default());
     }
 
     #[test]

@@ -17,8 +17,7 @@ use std::{fmt::Write as _, path::PathBuf};
 /// By this line a comment is found again, so that the next run replaces it.
 const MARK: &str = "<!-- redis-conformance gate -->";
 
-/// The first line of the remark that reports begin with. `Changes` is released and can have no field for it.
-pub(crate) const CHANGED: &str = "What changed for Redis";
+const CHANGED: &str = "What changed for Redis";
 
 const TO_ACCEPT: &str = "If this is intended, add to the config file (redis-conformance.yaml) in the same change:";
 
@@ -170,17 +169,11 @@ fn accept_lines(compared: &Compared) -> Option<String> {
     (!entries.is_empty()).then(|| format!("accept:\n{entries}"))
 }
 
-/// The lines that say what changed, and the other remarks.
-fn remarks(changes: &Changes) -> (Vec<&str>, Vec<&String>) {
-    let (changed, others): (Vec<_>, Vec<_>) = changes.remarks.iter().partition(|remark| remark.lines().next() == Some(CHANGED));
-    (changed.into_iter().flat_map(|remark| remark.lines().skip(1)).collect(), others)
-}
-
 /// For the terminal: what differs, and the verdict as the last line.
 pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let mut out = String::new();
     let changes = &compared.changes;
-    let (changed, remarks) = remarks(changes);
+    let Changes { changed, remarks, .. } = changes;
     out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
     out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
     for (name, all) in subjects(changes) {
@@ -235,7 +228,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     };
     let heading = Style::cut(ending.reason.lines().next().unwrap_or_default(), LONGEST_HEADING);
     let mut out = format!("{MARK}\n### {sign} Redis: {}\n", plain(&heading));
-    let (changed, remarks) = remarks(changes);
+    let Changes { changed, remarks, .. } = changes;
     out.extend(changed.first().map(|_| format!("\n**{CHANGED}**\n\n")));
     out.extend(changed.iter().map(|line| format!("* {}\n", plain(line))));
     if changes.error.is_some() {
@@ -299,7 +292,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
 /// For programs.
 pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
-    let (changed, remarks) = remarks(changes);
+    let Changes { changed, remarks, .. } = changes;
     let report = json!({
         "schema": SCHEMA,
         "tool": tool(env!("CARGO_PKG_VERSION")),

@@ -32,7 +32,6 @@ mod tour;
 mod violation;
 
 use crate::verdicts::{Ending, Exit, Verdict, survival::Event as Happening};
-pub(crate) use change::CHANGED;
 pub use change::Compared;
 pub use demo::Narrator;
 pub use event::{Event, Purpose, Selected};

@@ -23,7 +23,7 @@ pub(crate) mod replies;
 
 use crate::targets::TargetError;
 pub use capacity::{Capacity, Probe, WhenFull};
-pub use events::Event;
+pub(crate) use events::Event;
 use fault::FaultError;
 pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 use traffic::TrafficError;

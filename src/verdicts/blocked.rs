@@ -6,7 +6,6 @@ use super::{
     step_and_message,
 };
 use crate::manifest::Place;
-use serde::{Deserialize as _, Deserializer};
 
 /// Begins the message of a blocked scenario, for readers of JSON and JUnit.
 pub(super) const BLOCKED: &str = "blocked: ";
@@ -18,22 +17,13 @@ impl ScenarioResult {
             && let Outcome::Failed { message, .. } = &mut self.outcome
         {
             message.insert_str(0, BLOCKED);
-            self.add_gap(Gap::Blocked);
+            self.gap = Some(Gap::Blocked);
         }
     }
 
     /// Whether it failed by a fault that its guarantee is not about.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.has_gap(Gap::Blocked)
-    }
-
-    pub(crate) fn add_gap(&mut self, gap: Gap) {
-        let finding = Finding::not_tested(self.guarantee.clone(), self.first_line().to_owned(), self.manifests.first().cloned());
-        self.findings.push(Finding { gap: Some(gap), ..finding });
-    }
-
-    pub(super) fn has_gap(&self, gap: Gap) -> bool {
-        self.findings.iter().any(|finding| finding.gap == Some(gap))
+        self.gap == Some(Gap::Blocked)
     }
 
     /// Why it did not pass.
@@ -47,17 +37,6 @@ impl Finding {
     pub(super) fn blocker(text: &str, place: Option<Place>) -> Self {
         Self { severity: Severity::Error, gap: Some(Gap::Blocked), ..Self::warning("blocked", String::new(), text.to_owned(), place) }
     }
-}
-
-/// Reads stored scenarios. Those of earlier versions have no gap, only the prefix.
-pub(super) fn read_stored<'de, D: Deserializer<'de>>(stored: D) -> Result<Vec<ScenarioResult>, D::Error> {
-    let mut scenarios = Vec::<ScenarioResult>::deserialize(stored)?;
-    for scenario in scenarios.iter_mut().filter(|scenario| !scenario.is_blocked()) {
-        if matches!(&scenario.outcome, Outcome::Failed { message, .. } if message.starts_with(BLOCKED)) {
-            scenario.add_gap(Gap::Blocked);
-        }
-    }
-    Ok(scenarios)
 }
 
 impl<'v> Guarantee<'v> {

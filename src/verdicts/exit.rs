@@ -246,7 +246,7 @@ impl Verdict {
 
     /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
     #[must_use]
-    pub fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
+    pub(crate) fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
         use survival::Fate;
         let ending = self.exit(strict);
         let all = self.required(required);

@@ -40,7 +40,7 @@ pub struct Finding {
     /// It is true of most Redis, or does not matter for this one. Reports count it and do not show it.
     #[serde(default, rename = "hint", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hint: bool,
-    /// It only records why its scenario did not try the guarantee.
+    /// In `gate`, it blocks guarantees. In JSON, such an entry also holds the gap of a scenario.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gap: Option<Gap>,
     /// Where the document makes the promise, if the finding is a guarantee's.
@@ -54,7 +54,7 @@ pub struct Finding {
     pub(crate) excerpt: Option<String>,
 }
 
-/// Why a guarantee was not tried. A finding carries it, because `Outcome` and `ScenarioResult` are released and cannot grow.
+/// Why a guarantee was not tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Gap {

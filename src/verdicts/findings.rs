@@ -144,11 +144,6 @@ impl Survival {
 }
 
 impl ScenarioResult {
-    /// The findings of a guarantee that are about the manifests.
-    fn without_gaps(&self) -> impl Iterator<Item = &Finding> {
-        self.findings.iter().filter(|finding| finding.gap.is_none())
-    }
-
     /// Why it failed.
     pub(crate) fn errors(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)
@@ -156,7 +151,7 @@ impl ScenarioResult {
 
     /// Its findings. Without any, its causes stand in. A failed event always has an error.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let Some(survival) = &self.survival else { return self.without_gaps().cloned().collect() };
+        let Some(survival) = &self.survival else { return self.findings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
         let severity = if failed { Severity::Error } else { Severity::Warning };
         let derived = |text: &str, place| Finding { place, ..survival.finding(SURVIVAL, severity, text.into()) };
@@ -204,7 +199,7 @@ impl Verdict {
             }
         }
         for scenario in &self.scenarios {
-            for finding in scenario.without_gaps() {
+            for finding in &scenario.findings {
                 // The warnings of one scenario have the same id and subject.
                 let is_same = |known: &Finding| match finding.severity {
                     Severity::Error => (&known.id, &known.subject, &known.place) == (&finding.id, &finding.subject, &finding.place),

@@ -60,6 +60,10 @@ pub struct Counts {
 }
 
 impl Guarantee<'_> {
+    pub(crate) fn is_about(&self, system: &str, feature: &str, id: &str) -> bool {
+        (self.system, self.feature, self.id.as_str()) == (system, feature, id)
+    }
+
     /// Whether it holds, wholly or in part, with a warning.
     pub(crate) fn warns(&self) -> bool {
         self.standing <= Standing::HoldsInPart && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
@@ -101,9 +105,7 @@ impl Verdict {
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
         let mut guarantees: Vec<Guarantee<'_>> = Vec::new();
         for result in &self.scenarios {
-            let same =
-                |known: &Guarantee<'_>| known.system == result.system && known.feature == result.feature && known.id == result.guarantee;
-            match guarantees.iter_mut().rev().find(|known| same(known)) {
+            match guarantees.iter_mut().rev().find(|known| known.is_about(&result.system, &result.feature, &result.guarantee)) {
                 Some(known) => known.scenarios.push(result),
                 None => guarantees.push(Guarantee {
                     system: &result.system,
@@ -119,7 +121,7 @@ impl Verdict {
             let standings = || guarantee.scenarios.iter().map(|scenario| scenario.outcome.standing());
             let worst = standings().max().unwrap_or(Standing::Undecided);
             let some_held = standings().any(|standing| standing == Standing::Holds)
-                && !guarantee.scenarios.iter().any(|scenario| scenario.has_gap(Gap::OnlySideChecks));
+                && !guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::OnlySideChecks));
             guarantee.standing = if worst == Standing::NotProven && some_held { Standing::HoldsInPart } else { worst };
         }
         guarantees
@@ -162,6 +164,7 @@ impl ScenarioResult {
             repetition: 1,
             outcome,
             cause: None,
+            gap: None,
             steps: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),

@@ -3,7 +3,7 @@
 mod answer;
 mod blocked;
 mod cause;
-pub mod change;
+pub(crate) mod change;
 mod exit;
 pub mod finding;
 mod findings;
@@ -11,7 +11,8 @@ mod guarantee;
 pub mod history;
 mod limits;
 mod mutation;
-pub mod survival;
+mod stored;
+pub(crate) mod survival;
 mod untested;
 pub(crate) mod workers;
 
@@ -20,9 +21,11 @@ use blocked::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
 pub use exit::{Ending, Exit};
+use finding::Gap;
 pub use findings::Reported;
 pub(crate) use findings::{CAUSE_UNKNOWN, SURVIVAL};
-pub use guarantee::{Counts, Guarantee, Standing};
+pub(crate) use guarantee::Guarantee;
+pub use guarantee::{Counts, Standing};
 pub use history::History;
 use history::Span;
 pub(crate) use limits::Limits;
@@ -69,6 +72,8 @@ pub enum Outcome {
 
 /// One finished scenario.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+#[non_exhaustive]
 pub struct ScenarioResult {
     /// The system as the user named it: `mcp`, `agentsmith`, or a path.
     pub system: String,
@@ -90,6 +95,9 @@ pub struct ScenarioResult {
     /// Why, where that is known as data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
+    /// Why it did not try its guarantee. JSON has it among the findings.
+    #[serde(skip)]
+    pub(crate) gap: Option<Gap>,
     /// Each step that was begun, in order.
     pub steps: Vec<StepResult>,
     /// What was measured or found on the way: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
@@ -137,7 +145,7 @@ pub struct StepResult {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Verdict {
     /// Every selected scenario, in the order of the features.
-    #[serde(deserialize_with = "blocked::read_stored")]
+    #[serde(deserialize_with = "stored::scenarios")]
     pub scenarios: Vec<ScenarioResult>,
     /// What the reader must know of the run as a whole: the Redis version used, containers without a program; one sentence each.
     #[serde(default)]

@@ -5,7 +5,8 @@ use super::{
     finding::{Finding, Severity},
     workers::WorkerResult,
 };
-pub use crate::survival::{Capacity, Event, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
+pub(crate) use crate::survival::Event;
+pub use crate::survival::{Capacity, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
 use crate::{
     manifest::{Place, applications::Purpose, compose::Names},
     survival::{check::listening::Listens, observation::Attempt},
@@ -254,11 +255,16 @@ impl Verdict {
     /// Each Redis whose survival was tried, in the order of the run.
     #[must_use]
     pub fn survivals(&self) -> Vec<Survivals<'_>> {
-        let mut all: Vec<Survivals<'_>> = Vec::new();
+        self.survivals_in(self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())))
+    }
+
+    /// The same, borrowing the system and the record of each scenario from `records`.
+    pub(crate) fn survivals_in<'v>(&self, records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>) -> Vec<Survivals<'v>> {
+        let rows = self.scenarios.iter().zip(records).filter_map(|(scenario, (system, survival))| Some((scenario, system, survival?)));
+        let (of_workers, of_events): (Vec<_>, Vec<_>) = rows.partition(|(_, _, survival)| survival.details.only_workers);
+        let mut all: Vec<Survivals<'v>> = Vec::new();
         let findings = self.findings();
-        for (scenario @ ScenarioResult { system, .. }, survival) in
-            self.events().chain(self.rows().filter(|(_, row)| row.details.only_workers))
-        {
+        for (scenario, system, survival) in of_events.into_iter().chain(of_workers) {
             let same = |known: &Survivals<'_>| {
                 (known.system, known.redis, known.container) == (system.as_str(), survival.redis.as_str(), survival.container.as_str())
             };

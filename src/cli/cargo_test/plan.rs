@@ -33,7 +33,7 @@ pub(super) struct Test {
 impl Test {
     fn of(case: &Case, place: &Place) -> Self {
         let is_variant = case.is_tagged(VARIANT);
-        let id = case.event().map_or(case.guarantee.as_str(), |event| event.name());
+        let id = case.tagged_event().map_or(case.guarantee.as_str(), |event| event.name());
         let suffix = if is_variant { "::variants" } else { "" };
         Self { name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name), is_variant }
     }
@@ -64,7 +64,7 @@ impl Plan {
             return plan;
         }
         let skipped = cases.extract_if(.., |case| flags.skipped_tests.contains(&Test::of(case, place).name));
-        plan.skipped_events = skipped.filter_map(|case| case.event()).collect();
+        plan.skipped_events = skipped.filter_map(|case| case.tagged_event()).collect();
         plan.tests = cases.iter().map(|case| Test::of(case, place)).collect();
         for (index, test) in plan.tests.iter().enumerate() {
             plan.results.entry(test.name.clone()).or_default().insert(index, None);

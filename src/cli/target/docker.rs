@@ -56,7 +56,7 @@ pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode
         .with_context(|| format!("evidence cannot be written to {}; name another folder by --evidence", evidence.display()))?;
     container_command.writes.push(evidence.clone());
     if let Command::Verify(verify) = &arguments.command {
-        container_command.reads.extend(verify.documents(arguments, &config)?.into_values().flatten().map(|document| document.path));
+        container_command.reads.extend(verify.documents(&config)?.into_values().flatten().map(|document| document.path));
     }
     let mut files = match &arguments.command {
         Command::Verify(verify) => verify.report_files(),
@@ -80,7 +80,7 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
     let mut images = BTreeSet::new();
     let named = what.names_given();
     let systems =
-        config.systems.iter().filter(|(name, _)| named.is_empty() || named.contains(name)).map(|(_, system)| system.manifests.clone());
+        config.systems.own.iter().filter(|(name, _)| named.is_empty() || named.contains(name)).map(|(_, system)| system.manifests.clone());
     for path in what.manifests().chain(systems) {
         match runtime.block_on(images_of(&path.to_string_lossy(), what.run_applications().as_ref())) {
             Ok(named) => images.extend(named),
@@ -94,7 +94,7 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
 fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf> {
     let mut all = what.reads();
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config_file::FILE)).filter(|path| path.is_file())));
-    all.extend(config.systems.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
+    all.extend(config.systems.own.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
     all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());

@@ -1,14 +1,14 @@
 //! Decides whether applications run. Both versions get the same answer, and a change can neither turn them off nor, untrusted, on.
 
 use super::{request::Request, version::Version};
-use crate::{base::trust::REMEDY, config_file, scenario::problem::Problem, verdicts::change::Changes};
+use crate::{base::trust::REMEDY, scenario::problem::Problem, verdicts::change::Changes};
 
 /// Reads the config files, unless the command line has decided.
 pub(super) fn choose(asked: &mut Request<'_>, versions: &[Version; 2], changes: &mut Changes) -> Result<(), Problem> {
     if asked.what.applications.is_none() {
         let configured = |version: &Version| {
             version.enter()?;
-            config_file::run_applications(asked.config.as_deref()).map_err(Problem::usage)
+            asked.config().map(|config| config.run_applications)
         };
         let (old, new) = (configured(&versions[0])?, configured(&versions[1])?);
         if !asked.trust_change && new.is_some() && new != old {

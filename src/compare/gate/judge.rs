@@ -11,7 +11,6 @@ use crate::{
     base::trust::REMEDY,
     config_file::Config,
     manifest::{Roles, normal},
-    report::CHANGED,
     scenario::{problem::Problem, selection::Choice},
     survival::{Event, Fate, run::unmet_need},
     verdicts::{
@@ -85,9 +84,14 @@ fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
     let excused = excused.map(|change| {
         format!("{} loses writes, which passes because it is a stated cache, or all its clients use it as one", change.subject)
     });
-    let restated = uses.restated.iter().map(|text| format!("{CHANGED}\n{text}"));
-    let remarks: Vec<String> = excused.chain(restated).map(|text| changes.worded(&set.name, &text)).collect();
+    let remarks: Vec<String> = excused.map(|text| changes.worded(&set.name, &text)).collect();
     changes.remarks.extend(remarks);
+    for text in &uses.restated {
+        let line = changes.worded(&set.name, text);
+        if !changes.changed.contains(&line) {
+            changes.changed.push(line);
+        }
+    }
 }
 
 /// Runs both versions again while only results that may be races block the change.

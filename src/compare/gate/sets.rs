@@ -42,7 +42,7 @@ pub(super) async fn sets(
     changes.undecided.extend(left_out.map(ToString::to_string));
     let [before, after] = versions;
     let mut sides = [Side::of(before, asked)?, Side::of(after, asked)?];
-    let is_of_base = |name: &String| sides[0].version.folder.join(name).exists() || sides[0].config.systems.contains_key(name);
+    let is_of_base = |name: &String| sides[0].version.folder.join(name).exists() || sides[0].config.systems.own.contains_key(name);
     for name in asked.what.names_given().iter().filter(|name| !is_of_base(name)) {
         // Neither a path nor a system: the error is that of `verify`.
         sides[1].version.what(asked).only(name).names(&sides[1].config)?;
@@ -77,7 +77,7 @@ pub(super) async fn sets(
     changes.undecided.sort();
     changes.undecided.dedup();
     let sets = without_copies(sets);
-    changes.remarks.extend(summary::of(&mut sides, &sets).await?);
+    changes.changed.extend(summary::of(&mut sides, &sets).await?);
     Ok(sets)
 }
 
@@ -95,7 +95,7 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
             || rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
     }
     set.is_unpaired =
-        sides.iter().any(|side| !side.rendered.contains_key(name)) && sides.iter().all(|side| !side.config.systems.contains_key(name));
+        sides.iter().any(|side| !side.rendered.contains_key(name)) && sides.iter().all(|side| !side.config.systems.own.contains_key(name));
     let has_redis = set.states.iter().any(Option::is_some);
     for (index, side) in sides.iter_mut().enumerate() {
         side.version.enter()?;

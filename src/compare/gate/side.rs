@@ -45,16 +45,17 @@ impl<'a> Side<'a> {
         version.enter()?;
         let (config, what, given) = (asked.config()?, version.what(asked), asked.what.names_given());
         what.apply_values(&config);
-        let is_system = |name: &String| config.systems.contains_key(name) || built_in::find(name).is_some();
+        let is_system = |name: &String| config.systems.own.contains_key(name) || built_in::find(name).is_some();
         let paths: Vec<PathBuf> = given.iter().filter(|name| !is_system(name)).map(PathBuf::from).collect();
         let survey = survey(version, &paths, given.is_empty()).map_err(anyhow::Error::from)?;
         let has_candidate =
             |name: &Path| survey.candidates.values().flat_map(|found| &found.paths).any(|path| normal(path).starts_with(normal(name)));
         let is_named =
             |name: &&String| is_system(name) || !has_candidate(name.as_ref()) && (Path::new(name).exists() || what.is_chart(name));
-        let named: Vec<String> = given.iter().filter(is_named).chain(config.systems.keys().filter(|_| given.is_empty())).cloned().collect();
+        let named: Vec<String> =
+            given.iter().filter(is_named).chain(config.systems.own.keys().filter(|_| given.is_empty())).cloned().collect();
         let manifests = |name: &String| {
-            what.manifests_given().or(config.systems.get(name).map(|system| &*system.manifests)).unwrap_or(name.as_ref()).to_owned()
+            what.manifests_given().or(config.systems.own.get(name).map(|system| &*system.manifests)).unwrap_or(name.as_ref()).to_owned()
         };
         let roots = named.iter().map(|name| (name.clone(), Candidate::named(&manifests(name)).roots()));
         let roots: Vec<_> = roots.chain(survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots()))).collect();
@@ -168,7 +169,7 @@ impl<'a> Side<'a> {
         name: &str,
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
     ) -> Result<Rendered, Problem> {
-        let mut paths = self.config.systems.get(name).into_iter().flat_map(|system| [&system.features, &system.manifests]);
+        let mut paths = self.config.systems.own.get(name).into_iter().flat_map(|system| [&system.features, &system.manifests]);
         if let Some(path) = paths.find(|path| !trust::admits_path(path)) {
             return Err(anyhow::anyhow!(trust::outside_message(path)).into());
         }

@@ -4,7 +4,6 @@ use super::{set::Set, side::Side, state::State};
 use crate::{
     base::redact::Redactor,
     manifest::{Difference, ManifestSet, Object, pointer},
-    report::CHANGED,
     scenario::problem::Problem,
 };
 use serde_json::Value;
@@ -32,8 +31,8 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
     ("/command", "entrypoint"),
 ];
 
-/// The remark that reports begin with; `None` if no set differs.
-pub(super) async fn of(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<Option<String>, Problem> {
+/// The lines that reports begin with.
+pub(super) async fn of(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
     let (redactor, sets) = (Redactor::default(), sets.iter().filter(|set| set.differs()).collect::<Vec<_>>());
     for side in sides.iter_mut().filter(|_| !sets.is_empty()) {
         let teach = async |side: &Side<'_>| {
@@ -50,8 +49,7 @@ pub(super) async fn of(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<Option
         let own = if *first == name { own } else { vec![format!("the same as in {first}")] };
         own.iter().map(|line| format!("{name}: {line}").replace('\n', " ")).collect::<Vec<_>>()
     };
-    let lines: Vec<String> = sets.iter().flat_map(of_set).collect();
-    Ok((!lines.is_empty()).then(|| format!("{CHANGED}\n{}", lines.join("\n"))))
+    Ok(sets.iter().flat_map(of_set).collect())
 }
 
 fn lines(set: &Set, redactor: &Redactor) -> Vec<String> {

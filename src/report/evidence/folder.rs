@@ -115,7 +115,7 @@ impl Evidence {
     ///
     /// # Errors
     /// [`EvidenceError::Lost`] when anything could not be written.
-    pub async fn finish(&self, result: &ScenarioResult) -> Result<PathBuf, EvidenceError> {
+    pub(crate) async fn close(&self, result: &ScenarioResult) -> Result<PathBuf, EvidenceError> {
         let lost = |cause: std::io::Error| EvidenceError::Lost { path: self.folder.to_path_buf(), cause };
         let result = serde_json::to_value(result).map_err(|error| lost(error.into()))?;
         let (done, answer) = oneshot::channel();
@@ -151,7 +151,7 @@ mod tests {
         evidence.file("logs/redis.log", "AUTH hunter22\n");
         evidence.file("logs/redis.log", "second");
         let mut result = ScenarioResult::sample("A-1", Outcome::Failed { step: "Then x".into(), message: "hunter22 refused".into() });
-        let folder = evidence.finish(&result).await.expect("written");
+        let folder = evidence.close(&result).await.expect("written");
         assert_eq!(fs::read_to_string(folder.join("logs/redis.log")).expect("read"), "AUTH [redacted]\n");
         assert_eq!(fs::read_to_string(folder.join("logs/redis-2.log")).expect("read"), "second");
         let line: Value = serde_json::from_str(&fs::read_to_string(folder.join("timeline.jsonl")).expect("read")).expect("JSON");
@@ -175,7 +175,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
         evidence.file("big", vec![b'x'; MOST + 5]);
-        let folder = evidence.finish(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+        let folder = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
         let text = fs::read_to_string(folder.join("big")).expect("read");
         assert!(text.contains("[... 5 bytes cut here ...]"), "the cut is told");
         let index: Value = serde_json::from_slice(&fs::read(folder.join("manifest.json")).expect("read")).expect("JSON");
@@ -187,7 +187,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
         evidence.file("../../escaped", "x");
-        let folder = evidence.finish(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+        let folder = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
         assert!(folder.join("escaped").exists());
     }
 
@@ -197,7 +197,7 @@ mod tests {
         let evidence = begin(root.path());
         fs::write(evidence.folder().join("logs"), "a file in the way").expect("written");
         evidence.file("logs/redis.log", "x");
-        let error = evidence.finish(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect_err("lost");
+        let error = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect_err("lost");
         assert!(error.to_string().contains("logs/redis.log"), "{error}");
     }
 }

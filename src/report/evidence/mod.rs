@@ -17,8 +17,8 @@ pub use folder::Evidence;
 pub use recorded::Recorded;
 pub use slug::slug;
 use std::{io, path::PathBuf};
-pub(crate) use store::replacement_for;
 pub use store::{Store, free_mebibytes};
+pub(crate) use store::{redact, replacement_for};
 
 /// Evidence cannot be kept.
 #[derive(Debug, thiserror::Error)]

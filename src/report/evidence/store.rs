@@ -116,11 +116,6 @@ impl Store {
         &self.redactor
     }
 
-    /// Takes secrets out of what a report will show of a scenario.
-    pub fn redact(&self, result: &mut ScenarioResult) {
-        redact(&self.redactor, result);
-    }
-
     /// Begins the folder of a scenario: `MCP-P5-the-pod-is-deleted-3`; a name that is taken gets another number.
     ///
     /// # Errors
@@ -178,18 +173,12 @@ fn point_to(root: &Path, run_id: &str) -> io::Result<()> {
     fs::rename(&new, &link).inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
-impl Redactor {
-    /// Takes secrets out of what a report will show of a scenario.
-    pub fn result(&self, result: &mut ScenarioResult) {
-        redact(self, result);
-    }
-}
-
 fn texts_of(finding: &mut crate::verdicts::finding::Finding) -> impl Iterator<Item = &mut String> {
     finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
 }
 
-pub(super) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
+/// Takes secrets out of what a report will show of a scenario.
+pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     let clean = |text: &str| redactor.text(text);
     match &mut result.outcome {
         Outcome::Passed => {}

@@ -132,7 +132,7 @@ impl Case {
     pub async fn known_to_compose(cases: Vec<Self>) -> Vec<Self> {
         let mut known = Vec::new();
         for case in cases {
-            if case.event().is_none_or(|event| event.in_compose().is_some()) || !case.subject.is_of_compose().await {
+            if case.tagged_event().is_none_or(|event| event.in_compose().is_some()) || !case.subject.is_of_compose().await {
                 known.push(case);
             }
         }
@@ -169,7 +169,7 @@ impl Case {
     pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
         let mut applicable = Vec::new();
         for case in Self::known_to_compose(cases).await {
-            if let Some(event) = case.event().filter(|event| !matches!(event.spec().needs, Needs::Any | Needs::Request)) {
+            if let Some(event) = case.tagged_event().filter(|event| !matches!(event.spec().needs, Needs::Any | Needs::Request)) {
                 // The other events report why a set cannot be read.
                 let Ok((set, _)) = case.subject.needed().await else { continue };
                 let (roles, index) = (Roles::of(&set), case.redis.unwrap_or(0));
@@ -237,7 +237,7 @@ impl Case {
 
     /// What happens to Redis in the scenario, as its tags say.
     #[must_use]
-    pub fn event(&self) -> Option<survival::Event> {
+    pub(crate) fn tagged_event(&self) -> Option<survival::Event> {
         self.scenario.tags.iter().find_map(|tag| tag.parse().ok()).filter(|_| self.is_generic())
     }
 

@@ -51,7 +51,7 @@ fn spread_failed_deployments(cases: &[Case], results: &mut [ScenarioResult]) {
         for (case, result) in cases.iter().zip(results.iter_mut()).filter(|(_, result)| result.system == base.system) {
             if let Some(step) = result.steps.last().filter(|_| follows_from(&base, case, result)) {
                 result.outcome = Outcome::Failed { step: step.text.clone(), message: step_and_message(&base.outcome).1.to_owned() };
-                (result.cause, result.manifests) = (base.cause.clone(), base.manifests.clone());
+                (result.cause, result.manifests, result.gap) = (base.cause.clone(), base.manifests.clone(), None);
                 result.findings = base.causes().cloned().collect();
             }
         }

@@ -11,7 +11,10 @@ mod trial;
 pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
 use crate::{
     base::wait::{Waiting, pause, watched},
-    report::{Event, evidence::Store},
+    report::{
+        Event,
+        evidence::{self, Store},
+    },
     scenario::{
         case::order,
         steps::{Circumstance, Failure, World, fix_of_step, nearest, within_scenario},
@@ -72,13 +75,9 @@ struct Attempt {
 
 impl Runner {
     /// Runs all cases, those first that keep others waiting, and gives their results in the order of the cases.
+    /// `finished` gets each result as it comes.
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
-    pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.run_reporting(cases, &mut |_, _| {}).await
-    }
-
-    /// The same, and passes each result to `finished` as it comes.
     pub(crate) async fn run_reporting(&self, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
         let mut results = Vec::with_capacity(cases.len());
         let mut open: Vec<Attempt> = (0..cases.len()).map(|index| Attempt { index, number: 1, stalled: None }).collect();
@@ -202,13 +201,13 @@ impl Runner {
         result.findings.extend(world.warnings());
         result.fixtures = world.fixtures();
         result.history = world.history().map(Box::new);
-        result.survival = world.survival(&result).map(Box::new);
+        result.survival = world.event_row(&result).map(Box::new);
         if let Some(survival) = &mut result.survival {
             survival.details.old_do_not_run = old_do_not_run;
         }
         answer::complete(case, &mut result, advice);
-        self.store.redact(&mut result);
-        if let Err(error) = evidence.finish(&result).await
+        evidence::redact(self.store.redactor(), &mut result);
+        if let Err(error) = evidence.close(&result).await
             // A proof that cannot be shown is none, but a violation stays one.
             && !matches!(result.outcome, Outcome::Failed { .. })
         {
@@ -294,6 +293,7 @@ impl Runner {
             repetition: case.repetition,
             outcome,
             cause: None,
+            gap: None,
             steps: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),

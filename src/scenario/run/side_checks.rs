@@ -46,7 +46,7 @@ pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
         let needed = if case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK) { Depth::Reads } else { Depth::of(case) };
         let lacks_exporter = case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
         if *passed < Some(needed) || lacks_exporter {
-            result.add_gap(Gap::OnlySideChecks);
+            result.gap = Some(Gap::OnlySideChecks);
         }
     }
 }

@@ -49,7 +49,7 @@ impl Trial {
 
     /// What became of the mutant, given the results of its baseline and of itself.
     #[must_use]
-    pub fn result(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
+    pub(crate) fn judge(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
         MutantResult {
             system: self.system.clone(),
             mutant: self.mutant.name.into(),

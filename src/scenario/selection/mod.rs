@@ -207,8 +207,8 @@ impl Selection {
     /// # Errors
     /// A usage problem that names what there is and what may have been meant.
     pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
-        let known: Vec<&str> = config.systems.keys().map(String::as_str).chain(built_in::names()).collect();
-        let names: Vec<String> = if self.names.is_empty() { config.systems.keys().cloned().collect() } else { self.names.clone() };
+        let known: Vec<&str> = config.systems.own.keys().map(String::as_str).chain(built_in::names()).collect();
+        let names: Vec<String> = if self.names.is_empty() { config.systems.own.keys().cloned().collect() } else { self.names.clone() };
         if names.is_empty() {
             let known = known.join(", ");
             return Err(Problem::usage(format!("nothing to test: name a path to manifests or a system ({known})")));

@@ -46,7 +46,7 @@ impl Selection {
     /// # Errors
     /// A problem with a name, a feature or a folder.
     pub(crate) async fn subjects(&self, config: &Config, spare: &Path) -> Result<Subjects, Problem> {
-        let is_named = |(system, _): &Chosen| config.systems.contains_key(&system.name) || built_in::find(&system.name).is_some();
+        let is_named = |(system, _): &Chosen| config.systems.own.contains_key(&system.name) || built_in::find(&system.name).is_some();
         let (named, of_paths): (Vec<Chosen>, Vec<Chosen>) = self.systems(config, spare)?.into_iter().partition(is_named);
         let mut subjects = Subjects { all: named.into_iter().map(|system| self.subject(system, config)).collect(), ..Subjects::default() };
         for subject in subjects.all.iter().filter(|_| self.on_build_error == OnBuildError::RepairCopy) {
@@ -114,7 +114,7 @@ impl Selection {
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<Chosen, Problem> {
         let is_built_in = built_in::find(name).is_some();
-        if let Some(paths) = config.systems.get(name) {
+        if let Some(paths) = config.systems.own.get(name) {
             let manifests = self.manifests.clone().unwrap_or_else(|| paths.manifests.clone());
             let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features).map_err(anyhow::Error::from)?;
             remarks.extend(is_built_in.then(|| {
@@ -135,7 +135,7 @@ impl Selection {
     fn unused_folders(&self, name: &str, config: &Config) -> Vec<String> {
         let mut remarks = Vec::new();
         let features = Path::new("features").join(name);
-        if features.is_dir() && !config.systems.values().any(|system| real(&features).starts_with(real(&system.features))) {
+        if features.is_dir() && !config.systems.own.values().any(|system| real(&features).starts_with(real(&system.features))) {
             let remedy = "to run your own, add a system of another name to the config file";
             remarks.push(format!("{} was not read: {name} has built-in guarantees; {remedy}", features.display()));
         }

@@ -113,7 +113,7 @@ impl World {
             let settling = run.await_masters(None).await?;
             self.is_settled(&run, "clients cannot write", settling).await?;
         }
-        run.write(data, self.stage.case.event().is_some()).await?;
+        run.write(data, self.stage.case.tagged_event().is_some()).await?;
         self.data.written_at = Some(Instant::now());
         Ok(())
     }

@@ -155,8 +155,11 @@ impl Change {
 }
 
 /// All of them, and what was not compared.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Changes {
+    /// What differs between the manifests, a line for each difference.
+    pub(crate) changed: Vec<String>,
     /// What was tried in both versions, in the order of the run.
     pub changes: Vec<Change>,
     /// What the reader must know; one sentence each.
@@ -166,10 +169,8 @@ pub struct Changes {
     /// The findings of the changed manifests.
     pub findings: Vec<Reported>,
     /// Why the comparison could not be made.
-    #[serde(skip)]
     pub error: Option<Ending>,
     /// The systems that are Compose files.
-    #[serde(skip)]
     pub of_compose: BTreeSet<String>,
 }
 

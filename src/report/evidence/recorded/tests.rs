@@ -25,7 +25,7 @@ async fn calls_are_written_once_and_secrets_of_applied_objects_never() {
     target.exec(&container, &["redis-cli", "-a", "hunter22"], b"").await.expect("ran");
     target.kill(&container, Kill::Kill).await.expect_err("the fake kills nothing");
     crate::report::evidence::diagnose(&target, &evidence).await;
-    let folder = evidence.finish(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+    let folder = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
     let text = std::fs::read_to_string(folder.join("timeline.jsonl")).expect("read");
     let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let verbs: Vec<&str> = lines.iter().filter_map(|line| line["detail"]["verb"].as_str()).take(5).collect();

@@ -160,7 +160,7 @@ impl Stage {
 
     /// What the applications do with a Redis. A feature says itself what matters, so only a step states a use for it.
     pub(in crate::scenario::steps) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
-        if self.case.event().is_some() {
+        if self.case.tagged_event().is_some() {
             return self.case.subject.config.usage(applications, redis);
         }
         let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);

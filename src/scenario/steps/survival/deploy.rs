@@ -31,7 +31,7 @@ impl World {
         if self.stage.case.injected().any(Event::changes_manifests) {
             return self.deploy_old().await;
         }
-        if let (FirstStart::Failed(row, message, places), Some(event)) = (known, self.stage.case.event()) {
+        if let (FirstStart::Failed(row, message, places), Some(event)) = (known, self.stage.case.tagged_event()) {
             self.stage.note(format!("it did not start for the event {}, whose folder has the evidence", row.event));
             self.engine.result = Some(Survival { event, compose: self.empty_result(event, row.fate).compose, ..*row });
             return Err(Failure::violated(message).standing_at(places));
@@ -56,7 +56,7 @@ impl World {
         // The other events deploy other manifests, or on other volumes.
         if case.mutant.is_some()
             || case.runs_applications()
-            || case.event().is_none_or(|event| event.changes_manifests() || event.is_on_request())
+            || case.tagged_event().is_none_or(|event| event.changes_manifests() || event.is_on_request())
         {
             return (FirstStart::Done, None);
         }
@@ -95,9 +95,9 @@ impl World {
             let place = self.stage.redis_object()?.place_of("/spec/replicas");
             return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
         }
-        self.engine.impossible = self.stage.case.event().and_then(|event| unmet_need(&roles, &redis.role, event));
+        self.engine.impossible = self.stage.case.tagged_event().and_then(|event| unmet_need(&roles, &redis.role, event));
         let applications = self.stage.applications()?;
-        if self.stage.case.event().is_some_and(|event| event.spec().needs == Needs::Restore) && !applications.restores(&redis.role) {
+        if self.stage.case.tagged_event().is_some_and(|event| event.spec().needs == Needs::Restore) && !applications.restores(&redis.role) {
             self.engine.impossible = Some("no init container or Job restores a backup".into());
         }
         if self.engine.impossible.is_some() {
@@ -105,7 +105,7 @@ impl World {
         }
         let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
         let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
-        if self.stage.case.event().is_some() || self.stage.case.runs_applications() {
+        if self.stage.case.tagged_event().is_some() || self.stage.case.runs_applications() {
             applications.remove_from(&mut objects);
         }
         if self.stage.case.runs_applications() {
@@ -137,7 +137,7 @@ impl World {
         self.engine.objects = objects;
         let started = self.run().await.map(drop);
         // Any later step of a feature may measure time.
-        if self.stage.case.event().is_none() {
+        if self.stage.case.tagged_event().is_none() {
             target.skip_waits(Skip::default());
         }
         started

@@ -52,7 +52,9 @@ impl World {
             self.heal().await?;
         }
         let compared = Box::pin(run.finish()).await?;
-        if self.stage.case.event().is_some() && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty()) {
+        if self.stage.case.tagged_event().is_some()
+            && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty())
+        {
             Box::pin(run.try_connections()).await?;
         }
         self.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
@@ -99,7 +101,7 @@ impl World {
             Severity::Untested => Err(Failure::skipped(message).standing_at(places)),
             Severity::Warning => Ok(()),
         };
-        let Some(event) = self.stage.case.event() else {
+        let Some(event) = self.stage.case.tagged_event() else {
             let is_of_another_event = |events: &[Event]| events.iter().any(|event| Some(*event) != observation.event);
             decisive()
                 .filter(|finding| verdict.is_ok() && !is_of_another_event(&finding.events))
@@ -149,7 +151,7 @@ impl World {
 
     /// The scenario's row in the table of events; `None` if it is about something else.
     #[must_use]
-    pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {
+    pub(crate) fn event_row(&mut self, result: &ScenarioResult) -> Option<Survival> {
         let mut survival = self.result_of(result)?;
         if matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Unsupported { .. }) {
             self.add_findings_of_tags(&mut survival.details.findings);
@@ -172,7 +174,7 @@ impl World {
     }
 
     fn result_of(&mut self, result: &ScenarioResult) -> Option<Survival> {
-        let mut survival = self.empty_result(self.stage.case.event()?, Fate::NotTried);
+        let mut survival = self.empty_result(self.stage.case.tagged_event()?, Fate::NotTried);
         match &result.outcome {
             _ if self.engine.result.is_some() => return self.engine.result.take(),
             Outcome::Failed { message, .. } => {

@@ -81,7 +81,7 @@ impl World {
 
     pub(super) async fn inject_event(&mut self, event: Event) -> Step {
         // The table of events has another scenario for the last fault.
-        let parts = injectors::parts(event).filter(|_| self.stage.case.event().is_some());
+        let parts = injectors::parts(event).filter(|_| self.stage.case.tagged_event().is_some());
         self.inject_faults(event, parts.map_or(injectors::whole(event), |[first, _]| first)).await
     }
 
@@ -92,13 +92,13 @@ impl World {
             self.prepare_upgrade(&run).await?;
         }
         self.age_writes(&run).await?;
-        run.inject(event, faults, self.stage.case.event().is_some()).await?;
+        run.inject(event, faults, self.stage.case.tagged_event().is_some()).await?;
         let run = self.follow(run);
         self.record_faults(&run);
         self.engine.is_after_event = true;
         // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
         match &run.observation.borrow().skipped {
-            Some(reason) if self.stage.case.event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
+            Some(reason) if self.stage.case.tagged_event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
             _ => Ok(()),
         }
     }

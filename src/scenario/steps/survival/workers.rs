@@ -115,7 +115,7 @@ impl World {
         if let Some(problem) = settling.problems.first() {
             return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
         }
-        if self.stage.case.event().is_some() {
+        if self.stage.case.tagged_event().is_some() {
             run.stop_clients().await?;
         }
         Ok(Box::pin(run.await_listeners_again(limit)).await?)
@@ -126,7 +126,7 @@ impl World {
         let (observation, plan) = (run.observation.borrow(), &run.plan);
         self.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
         let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
-        let (listening, event) = (observation.listening.clone().unwrap_or_default(), self.stage.case.event());
+        let (listening, event) = (observation.listening.clone().unwrap_or_default(), self.stage.case.tagged_event());
         let (mut results, mut findings) = (Vec::new(), Vec::new());
         for listener in listening.workloads.iter().filter(|listener| only.is_none_or(|key| *key == listener.key())) {
             results.push(self.worker_result(listener.key().to_string(), listening.check(listener)));
@@ -201,7 +201,7 @@ async fn its_applications_run(world: &mut World) -> Step {
         fault::can_break_nodes(run.target()).await?;
         fault::cordon_node(run.target(), node).await?;
     }
-    let skips_probes = !run.plan.config.real_time && world.stage.case.event().is_some() && run.view().members.len() == 1;
+    let skips_probes = !run.plan.config.real_time && world.stage.case.tagged_event().is_some() && run.view().members.len() == 1;
     run.target().skip_waits(Skip { probe_delays: skips_probes, ..Skip::default() });
     let mut listeners = Box::pin(world.start_applications(&run)).await?;
     for listener in listeners.iter_mut().filter(|_| loses_node) {
@@ -235,7 +235,7 @@ async fn every_worker_listens_again(world: &mut World) -> Step {
         return Ok(());
     }
     let run = world.run().await?;
-    let is_missed = world.stage.case.event() == Some(Event::Failover)
+    let is_missed = world.stage.case.tagged_event() == Some(Event::Failover)
         && run.observation.borrow().faults.iter().filter_map(|fault| fault.election.as_ref()).all(|election| election.promoted.is_none());
     if is_missed {
         world.engine.impossible = Some("no replica took over".into());

@@ -1,0 +1,56 @@
+//! The released shape of the config file. Keys that came later are read and left out.
+
+pub use crate::config_file::*;
+use bytesize::ByteSize;
+use serde::Deserialize;
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+/// What a user configures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "crate::config_file::Config")]
+#[expect(missing_docs, reason = "the engine's type describes the fields")]
+pub struct Config {
+    pub accept: Vec<Acceptance>,
+    pub clients: Vec<login::ClientConfig>,
+    pub data_budget: Option<ByteSize>,
+    pub data_size: Option<ByteSize>,
+    pub images: BTreeMap<String, PathBuf>,
+    pub mcp: mcp::McpConfig,
+    pub registries: RegistryConfig,
+    pub systems: BTreeMap<String, SystemPaths>,
+    pub limits: BTreeMap<PathBuf, PathLimits>,
+    pub uses: BTreeMap<String, Use>,
+    pub all_findings: bool,
+    pub real_time: bool,
+}
+
+type Engine = crate::config_file::Config;
+
+impl From<Engine> for Config {
+    fn from(config: Engine) -> Self {
+        let Engine { accept, clients, data_budget, data_size, images, mcp, registries, limits, uses, all_findings, real_time, .. } = config;
+        let systems = config.systems.own;
+        Self { accept, clients, data_budget, data_size, images, mcp, registries, systems, limits, uses, all_findings, real_time }
+    }
+}
+
+impl Config {
+    /// The file that was named, or else the one in the current folder, or else an empty configuration.
+    ///
+    /// # Errors
+    /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.
+    pub fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
+        Engine::find(named).map(Self::from)
+    }
+
+    /// Reads a file; its paths are relative to it.
+    ///
+    /// # Errors
+    /// As [`Config::find`].
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        Engine::read(path).map(Self::from)
+    }
+}

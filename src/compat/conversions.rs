@@ -1,0 +1,74 @@
+//! Released methods of the engine's types that take or return a released shape.
+
+use super::verdict::{
+    MutantResult, ScenarioResult,
+    survival::{Event, Survival},
+};
+use crate::{
+    base::redact::Redactor,
+    report::evidence::{self, Evidence, EvidenceError, Store},
+    scenario::{
+        case::Case,
+        run::{Runner, Trial},
+        steps::World,
+    },
+};
+use std::path::PathBuf;
+
+impl Runner {
+    /// Runs all cases, and gives their results in the order of the cases. It must be polled on one thread.
+    pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
+        self.run_reporting(cases, &mut |_, _| {}).await.into_iter().map(Into::into).collect()
+    }
+}
+
+impl Trial {
+    /// What became of the mutant, given the results of its baseline and of itself.
+    #[must_use]
+    pub fn result(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
+        let [baseline, mutated] = [baseline, mutated].map(|results| results.iter().map(ScenarioResult::engine).collect::<Vec<_>>());
+        self.judge(&baseline, &mutated)
+    }
+}
+
+impl Case {
+    /// What happens to Redis in the scenario, as its tags say.
+    #[must_use]
+    pub fn event(&self) -> Option<Event> {
+        self.tagged_event().and_then(Event::of)
+    }
+}
+
+impl World {
+    /// The scenario's row in the table of events; `None` if it is about something else.
+    #[must_use]
+    pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {
+        self.event_row(&result.engine())
+    }
+}
+
+impl Evidence {
+    /// Writes the result, and waits until everything is on disk.
+    ///
+    /// # Errors
+    /// [`EvidenceError::Lost`] when anything could not be written.
+    pub async fn finish(&self, result: &ScenarioResult) -> Result<PathBuf, EvidenceError> {
+        self.close(&result.engine()).await
+    }
+}
+
+impl Store {
+    /// Takes secrets out of what a report will show of a scenario.
+    pub fn redact(&self, result: &mut ScenarioResult) {
+        self.redactor().result(result);
+    }
+}
+
+impl Redactor {
+    /// Takes secrets out of what a report will show of a scenario.
+    pub fn result(&self, result: &mut ScenarioResult) {
+        let mut redacted = result.engine();
+        evidence::redact(self, &mut redacted);
+        *result = redacted.into();
+    }
+}

@@ -1,0 +1,53 @@
+//! The released shape of what a change does.
+
+use super::{Ending, Reported, Verdict};
+use crate::verdicts::change::Changes as Engine;
+pub use crate::verdicts::change::*;
+use serde::Serialize;
+use std::{collections::BTreeSet, mem};
+
+/// What was compared, and what was not.
+#[derive(Clone, Debug, Default, Serialize)]
+#[expect(missing_docs, reason = "the engine's type describes the fields")]
+pub struct Changes {
+    pub changes: Vec<Change>,
+    pub remarks: Vec<String>,
+    pub undecided: Vec<String>,
+    pub findings: Vec<Reported>,
+    #[serde(skip)]
+    pub error: Option<Ending>,
+    #[serde(skip)]
+    pub of_compose: BTreeSet<String>,
+}
+
+impl From<Engine> for Changes {
+    fn from(Engine { changes, remarks, undecided, findings, error, of_compose, .. }: Engine) -> Self {
+        Self { changes, remarks, undecided, findings, error, of_compose }
+    }
+}
+
+impl From<Changes> for Engine {
+    fn from(Changes { changes, remarks, undecided, findings, error, of_compose }: Changes) -> Self {
+        Self { changes, remarks, undecided, findings, error, of_compose, ..Self::default() }
+    }
+}
+
+impl Changes {
+    /// Compares two verdicts of one system.
+    pub fn add(&mut self, system: &str, before: &Verdict, after: &Verdict) {
+        let mut changes = Engine::from(mem::take(self));
+        changes.add(system, &before.engine(), &after.engine());
+        *self = changes.into();
+    }
+
+    /// Those that turned out in one of these ways.
+    pub fn turned<'c>(&'c self, turns: &'c [Turn]) -> impl Iterator<Item = &'c Change> {
+        self.changes.iter().filter(|change| turns.contains(&change.turn))
+    }
+
+    /// The exit code; `strict` lets nothing bad pass.
+    #[must_use]
+    pub fn exit(&self, strict: bool) -> Ending {
+        Engine::from(self.clone()).exit(strict)
+    }
+}

@@ -1,0 +1,167 @@
+//! The released shapes of a scenario's result and of the types that hold one.
+
+pub mod change;
+pub mod survival;
+
+pub use crate::verdicts::*;
+use crate::{manifest::Place, verdicts as engine};
+use serde::{Deserialize, Serialize};
+use std::{path::PathBuf, time::Duration};
+
+macro_rules! scenario_result {
+    ($($field:ident: $type:ty,)+) => {
+        /// One finished scenario.
+        #[derive(Clone, Debug, Serialize, Deserialize)]
+        #[serde(from = "engine::ScenarioResult", into = "engine::ScenarioResult")]
+        #[expect(missing_docs, reason = "the engine's type describes the fields")]
+        pub struct ScenarioResult {
+            $(pub $field: $type,)+
+        }
+
+        impl From<engine::ScenarioResult> for ScenarioResult {
+            fn from(result: engine::ScenarioResult) -> Self {
+                let stored = result.into_stored();
+                Self { $($field: stored.$field,)+ }
+            }
+        }
+
+        impl From<ScenarioResult> for engine::ScenarioResult {
+            fn from(result: ScenarioResult) -> Self {
+                Self::from_stored(Self { $($field: result.$field,)+ gap: None })
+            }
+        }
+    };
+}
+
+scenario_result! {
+    system: String,
+    feature: String,
+    guarantee: String,
+    promise: String,
+    scenario: String,
+    place: Place,
+    repetition: usize,
+    outcome: Outcome,
+    cause: Option<Cause>,
+    steps: Vec<StepResult>,
+    notes: Vec<String>,
+    findings: Vec<finding::Finding>,
+    manifests: Vec<Place>,
+    fixtures: Vec<String>,
+    started: Duration,
+    took: Duration,
+    evidence: Option<PathBuf>,
+    history: Option<Box<History>>,
+    survival: Option<Box<survival::Survival>>,
+    retried: Option<String>,
+}
+
+impl ScenarioResult {
+    pub(super) fn engine(&self) -> engine::ScenarioResult {
+        self.clone().into()
+    }
+
+    /// Whether it was not tried since the manifests do not contain what it is about.
+    #[must_use]
+    pub fn is_absent(&self) -> bool {
+        self.engine().is_absent()
+    }
+}
+
+/// One guarantee with all its scenarios.
+#[derive(Clone, Debug, Serialize)]
+#[expect(missing_docs, reason = "the engine's type describes the fields")]
+pub struct Guarantee<'a> {
+    pub system: &'a str,
+    pub feature: &'a str,
+    pub id: String,
+    pub promise: &'a str,
+    pub standing: Standing,
+    pub scenarios: Vec<&'a ScenarioResult>,
+}
+
+impl Guarantee<'_> {
+    /// Whether all that was not tried of it is about something that the manifests do not contain.
+    #[must_use]
+    pub fn is_absent(&self) -> bool {
+        let scenarios: Vec<_> = self.scenarios.iter().map(|scenario| scenario.engine()).collect();
+        let Self { system, feature, promise, standing, .. } = *self;
+        engine::Guarantee { system, feature, id: self.id.clone(), promise, standing, scenarios: scenarios.iter().collect() }.is_absent()
+    }
+}
+
+/// What a run came to.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "engine::Verdict")]
+#[expect(missing_docs, reason = "the engine's type describes the fields")]
+pub struct Verdict {
+    pub scenarios: Vec<ScenarioResult>,
+    pub remarks: Vec<String>,
+    pub interrupted: bool,
+}
+
+impl From<engine::Verdict> for Verdict {
+    fn from(engine::Verdict { scenarios, remarks, interrupted, .. }: engine::Verdict) -> Self {
+        Self { scenarios: scenarios.into_iter().map(Into::into).collect(), remarks, interrupted }
+    }
+}
+
+impl From<Verdict> for engine::Verdict {
+    fn from(Verdict { scenarios, remarks, interrupted }: Verdict) -> Self {
+        Self { scenarios: scenarios.into_iter().map(Into::into).collect(), remarks, interrupted }
+    }
+}
+
+impl Verdict {
+    fn engine(&self) -> engine::Verdict {
+        self.clone().into()
+    }
+
+    /// The guarantees in the order in which they first appear, each with all its scenarios.
+    #[must_use]
+    pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
+        let borrowed = |guarantee: engine::Guarantee<'_>| {
+            let scenarios = self.scenarios.iter().filter(|it| guarantee.is_about(&it.system, &it.feature, &it.guarantee));
+            let scenarios: Vec<_> = scenarios.collect();
+            let ScenarioResult { system, feature, promise, .. } = *scenarios.first()?;
+            Some(Guarantee { system, feature, id: guarantee.id, promise, standing: guarantee.standing, scenarios })
+        };
+        self.engine().guarantees().into_iter().filter_map(borrowed).collect()
+    }
+
+    /// How many guarantees stand how.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        self.engine().counts()
+    }
+
+    /// What is wrong with each Redis: one finding per cause, errors first.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Reported> {
+        self.engine().findings()
+    }
+
+    /// Each Redis whose survival was tried, in the order of the run.
+    #[must_use]
+    pub fn survivals(&self) -> Vec<survival::Survivals<'_>> {
+        self.engine().survivals_in(self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())))
+    }
+
+    /// The most scenarios that ran beside one while its outage was measured.
+    #[must_use]
+    pub fn beside_outages(&self) -> usize {
+        self.engine().beside_outages()
+    }
+
+    /// The exit code; with `strict`, what is not proven here counts as undecided.
+    #[must_use]
+    pub fn exit(&self, strict: bool) -> Ending {
+        self.engine().exit(strict)
+    }
+
+    /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
+    #[must_use]
+    pub fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
+        self.engine().exit_with(strict, &required.iter().map(|&event| event.into()).collect::<Vec<_>>())
+    }
+}

@@ -1,0 +1,47 @@
+//! A scenario's result in schema 1 of the JSON, which lists its gap among its findings.
+
+use super::{
+    BLOCKED, Outcome, ScenarioResult,
+    finding::{Finding, Gap},
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+impl ScenarioResult {
+    /// Moves the gap into the findings.
+    pub(crate) fn into_stored(mut self) -> Self {
+        if let gap @ Some(_) = self.gap.take() {
+            let finding = Finding::not_tested(self.guarantee.clone(), self.first_line().to_owned(), self.manifests.first().cloned());
+            self.findings.push(Finding { gap, ..finding });
+        }
+        self
+    }
+
+    /// Takes the gap out of the findings.
+    pub(crate) fn from_stored(mut stored: Self) -> Self {
+        stored.gap = stored.findings.extract_if(.., |finding| finding.gap.is_some()).filter_map(|finding| finding.gap).last();
+        stored
+    }
+}
+
+impl Serialize for ScenarioResult {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(&self.clone().into_stored(), serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ScenarioResult {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::deserialize(deserializer).map(Self::from_stored)
+    }
+}
+
+/// Reads the scenarios of a verdict. The oldest files mark a blocked one only by the prefix of its message.
+pub(super) fn scenarios<'de, D: Deserializer<'de>>(stored: D) -> Result<Vec<ScenarioResult>, D::Error> {
+    let mut scenarios = Vec::<ScenarioResult>::deserialize(stored)?;
+    for scenario in &mut scenarios {
+        if matches!(&scenario.outcome, Outcome::Failed { message, .. } if message.starts_with(BLOCKED)) {
+            scenario.gap = Some(Gap::Blocked);
+        }
+    }
+    Ok(scenarios)
+}
