@@ -15,6 +15,8 @@ mod gate;
 mod hidden;
 mod image;
 mod images;
+#[cfg(feature = "docker")]
+mod in_docker;
 mod init;
 mod keep;
 mod limits;
@@ -160,7 +162,7 @@ impl Arguments {
     fn run(&self, what: &What) -> Result<ExitCode, Problem> {
         #[cfg(feature = "docker")]
         if what.place.is_in_docker() {
-            return target::docker::run(self, what);
+            return in_docker::run(self, what);
         }
         if !what.place.is_local() {
             return Ok(self.within().into());

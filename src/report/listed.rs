@@ -1,6 +1,6 @@
 //! The reports of `list`, and what others say of a deployment.
 
-use super::{Format, Paint, Style, command_line, inert, json};
+use super::{Format, Paint, Style, command_line, inert, json, remarks::SAME};
 use crate::{
     base::redact::Redactor,
     config_file::Config,
@@ -97,8 +97,6 @@ pub(crate) fn same_redis(name: &str, same: &[Candidate]) -> Option<String> {
     let names: Vec<String> = same.iter().map(Candidate::name).collect();
     (!names.is_empty()).then(|| format!("{name} {SAME} {}", names.join(", ")))
 }
-
-pub(super) const SAME: &str = "stands for the same Redis in";
 
 #[derive(Debug)]
 pub(crate) struct Listing {

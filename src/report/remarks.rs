@@ -1,7 +1,9 @@
 //! Chooses the remarks that a short report shows.
 
-use super::{listed::SAME, style::plural};
+use super::style::plural;
 use crate::manifest::SECOND_DOCUMENT;
+
+pub(super) const SAME: &str = "stands for the same Redis in";
 
 /// A remark with one of these says that what ran is not all that the manifests name.
 const SUBSTITUTES: [&str; 9] = [

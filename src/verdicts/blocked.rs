@@ -2,13 +2,11 @@
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
+    cause::BLOCKED,
     finding::{Finding, Gap, Severity},
     step_and_message,
 };
 use crate::manifest::Place;
-
-/// Begins the message of a blocked scenario, for readers of JSON and JUnit.
-pub(super) const BLOCKED: &str = "blocked: ";
 
 impl ScenarioResult {
     /// Marks a failed scenario as blocked.

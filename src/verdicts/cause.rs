@@ -1,8 +1,11 @@
 //! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason, and a report shows it once.
 
-use super::{BLOCKED, Outcome, ScenarioResult, Standing};
+use super::{Outcome, ScenarioResult, Standing};
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
+
+/// Begins the message of a blocked scenario, for readers of JSON and JUnit.
+pub(super) const BLOCKED: &str = "blocked: ";
 
 /// The reason, without the pod, the time and the port of a single try.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

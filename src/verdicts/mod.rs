@@ -17,7 +17,7 @@ mod untested;
 pub(crate) mod workers;
 
 use crate::{manifest::Place, targets::Capability};
-use blocked::BLOCKED;
+use cause::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
 pub use exit::{Ending, Exit};

@@ -391,6 +391,18 @@ impl Survival {
     }
 }
 
+impl Details {
+    /// Of several repetitions the worst counts.
+    pub(super) fn add_workers(&mut self, results: &[WorkerResult]) {
+        for result in results {
+            match self.workers.iter_mut().find(|known| known.workload == result.workload) {
+                Some(known) => known.listens = known.listens.clone().max(result.listens.clone()),
+                None => self.workers.push(result.clone()),
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

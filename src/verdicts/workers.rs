@@ -1,6 +1,6 @@
 //! What became of the workers. Their scenarios add lines and findings to the result of an event, and leave its fate alone.
 
-use super::{Outcome, Verdict, survival::Details};
+use super::{Outcome, Verdict};
 use crate::survival::check::listening::Listens;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt};
@@ -22,18 +22,6 @@ pub(crate) struct WorkerResult {
 impl fmt::Display for WorkerResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}  {} ({})", self.workload.rsplit('/').next().unwrap_or_default(), self.listens, self.fault)
-    }
-}
-
-impl Details {
-    /// Of several repetitions the worst counts.
-    pub(super) fn add_workers(&mut self, results: &[WorkerResult]) {
-        for result in results {
-            match self.workers.iter_mut().find(|known| known.workload == result.workload) {
-                Some(known) => known.listens = known.listens.clone().max(result.listens.clone()),
-                None => self.workers.push(result.clone()),
-            }
-        }
     }
 }
 

@@ -2,8 +2,6 @@
 
 #[cfg(feature = "kube")]
 mod cluster;
-#[cfg(feature = "docker")]
-pub(super) mod docker;
 mod local;
 
 use super::Problem;
@@ -92,7 +90,7 @@ pub(super) fn check(place: &Place) -> anyhow::Result<()> {
         "local" => Ok(host::require(&ThisHost { trial: node::trial() }, &[&pods::NFT, &pods::NAMESPACES])?),
         #[cfg(feature = "docker")]
         "docker" => {
-            docker::check_host()?;
+            check_docker_host()?;
             Ok(crate::targets::docker::check()?)
         }
         #[cfg(feature = "kube")]
@@ -146,4 +144,10 @@ pub(super) fn provider(place: &Place, config: &Config, keep: bool, events: Unbou
     }
     let _only_clusters_are_kept = (place, keep);
     Ok(Arc::new(local::Local::new(config, events)?))
+}
+
+/// Fails if Docker's kernel cannot run pods.
+#[cfg(feature = "docker")]
+pub(super) fn check_docker_host() -> anyhow::Result<()> {
+    Ok(host::require(&ThisHost::default(), &[&host::docker::USER_NAMESPACES])?)
 }

@@ -5,15 +5,13 @@ use super::{
     configured::Configured,
     destination::{Destination, Entrance, Found, Network},
     fault::{Fault, FaultKind, Sources},
-    login::{self, Login},
-    policies::{self, Access},
+    login,
+    login::Login,
+    policies,
+    policies::Access,
     settings::Setting,
-    upgrade::Outdated,
 };
-use crate::manifest::{
-    ObjectKey, Place, Source, Workload,
-    redis::{relevant::leads_to, roles::Redis},
-};
+use crate::manifest::{ObjectKey, Place, Source, Workload, object::index::leads_to, redis::roles::Redis};
 use serde_json::{Map, Value};
 
 /// Words in the names of Services and variables that are meant for reading.
@@ -21,6 +19,13 @@ const FOR_READERS: [&str; 6] = ["read", "reader", "readonly", "replica", "ro", "
 
 pub(crate) fn is_for_readers(name: &str) -> bool {
     name.to_lowercase().split(['-', '_', '.']).any(|word| FOR_READERS.contains(&word.trim_end_matches('s')))
+}
+
+/// The end of a connection that still has the settings from before an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outdated {
+    Client,
+    Redis,
 }
 
 /// What one or more workloads are configured with to reach a Redis.

@@ -3,9 +3,8 @@
 use super::settings::is_placeholder;
 use crate::manifest::{
     Index, Object, ObjectKey, Roles, Source, Workload, is_built_in,
-    object::json,
+    object::{index::leads_to, json},
     redis::{
-        relevant::leads_to,
         roles::{Proxy, Redis, Server},
         stand_in::nearly::is_nearly,
     },

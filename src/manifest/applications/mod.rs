@@ -28,7 +28,7 @@ use super::{
     render::compose::{Development, Names},
 };
 use crate::base::redact::Redactor;
-pub(crate) use connection::{Connection, Dial, Via, is_for_readers};
+pub(crate) use connection::{Connection, Dial, Outdated, Via, is_for_readers};
 pub(crate) use fault::{Fault, FaultKind};
 pub(crate) use login::{Login, NEEDLESS_PASSWORD};
 pub(crate) use restore::Restore;
@@ -39,7 +39,7 @@ use std::{
     fmt,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
 };
-pub(crate) use upgrade::{Outdated, changed_configuration, is_reloaded};
+pub(crate) use upgrade::{changed_configuration, is_reloaded};
 pub use uses::Use;
 pub(crate) use uses::{Origin, Purpose};
 pub(crate) use workers::{RunApplications, Workers};

@@ -1,15 +1,8 @@
 //! The connections during an upgrade. A container reads its variables once, so a workload that is not restarted keeps the old ones.
 
-use super::{Applications, Connection, Dial, Login};
+use super::{Applications, Connection, Dial, Login, connection::Outdated};
 use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Source, Workload, object::json, redis::roles::Variable};
 use std::collections::{BTreeSet, HashMap, HashSet};
-
-/// The end of a connection that still has the settings from before an upgrade.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outdated {
-    Client,
-    Redis,
-}
 
 /// The names of the ConfigMaps and Secrets that differ.
 pub(crate) fn changed_configuration(old: &ManifestSet, new: &ManifestSet) -> BTreeSet<String> {

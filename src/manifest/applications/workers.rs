@@ -1,7 +1,7 @@
 //! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that they need.
 
 use super::{Applications, destination::Network, settings};
-use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, redis::relevant::leads_to, render::compose::Dns};
+use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to, render::compose::Dns};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Keys = BTreeSet<ObjectKey>;

@@ -1,6 +1,6 @@
 //! What may be a deployment: the files that are loaded together, and the arguments that name them.
 
-use super::{Deployment, same};
+use super::{Deployment, fingerprint};
 use crate::manifest::{
     Index, ManifestError, ManifestSet, Object, Releases, Roles,
     object::files,
@@ -185,7 +185,7 @@ impl Candidate {
             fingerprint = roles
                 .servers()
                 .next()
-                .map(|_| if is_alone { String::new() } else { same::fingerprint(&index, &roles, &releases.untested) });
+                .map(|_| if is_alone { String::new() } else { fingerprint::fingerprint(&index, &roles, &releases.untested) });
         }
         Deployment { name: self.name(), candidate: self, loaded, roles, redis, same: Vec::new(), fingerprint }
     }

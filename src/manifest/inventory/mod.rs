@@ -1,6 +1,7 @@
 //! Finds the deployments with a Redis below a path. `list`, `check`, `verify`, `fix` and `gate` all start here.
 
 mod candidate;
+mod fingerprint;
 pub(crate) mod operators;
 mod plain;
 mod projects;

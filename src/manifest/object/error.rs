@@ -3,6 +3,9 @@
 use crate::manifest::Place;
 use std::{io::ErrorKind, path::PathBuf};
 
+/// Ends the error for a text that another program must fill in.
+pub(in crate::manifest) const TEMPLATE: &str = "; this is a template: render it first (`helm template … > rendered.yaml`)";
+
 /// ELOOP of Linux, which has no stable name in the standard library.
 const LOOP: i32 = 40;
 
@@ -143,7 +146,7 @@ impl ManifestError {
 
     /// Whether the text is no YAML because another program must fill it in first.
     pub(crate) fn is_template(&self) -> bool {
-        matches!(self, Self::NotYaml { words, .. } if words.ends_with(super::yaml::TEMPLATE))
+        matches!(self, Self::NotYaml { words, .. } if words.ends_with(TEMPLATE))
     }
 
     /// Where to look.

@@ -1,7 +1,7 @@
 //! Finds objects by name, kind or label without reading the whole set each time.
 
 use super::json::{map, text};
-use crate::manifest::{ManifestSet, Object, ObjectKey, Workload};
+use crate::manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector};
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -95,6 +95,21 @@ impl<'s> Index<'s> {
         let all: &[&Object] = self.selectors.get(&workload.object.borrowed_key()).map_or(&[], Vec::as_slice);
         all.iter().copied().filter(move |object| object.kind() == kind)
     }
+}
+
+/// Whether a Service leads to pods of the workload, or to one of them by its name.
+pub(in crate::manifest) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
+    let Some(mut wanted) = service.at("/spec/selector").and_then(Value::as_object).cloned() else { return false };
+    if let Some(pod) = wanted.remove(POD_NAME) {
+        let set = pod.as_str().and_then(|pod| pod.rsplit_once('-')).map(|(set, _)| set);
+        if workload.object.kind() != "StatefulSet" || set != Some(workload.object.name()) {
+            return false;
+        }
+        if wanted.is_empty() {
+            return true;
+        }
+    }
+    selector::selects(&Value::Object(wanted), workload.labels())
 }
 
 #[cfg(test)]

@@ -1,9 +1,7 @@
 //! One Redis that evicts serves as a cache and as a queue.
 
-use crate::{
-    manifest::applications::Use,
-    rules::{Facts, Rule, explanation::Explanation},
-};
+use super::eviction_drops_data::{evicting_policy, is_shared};
+use crate::rules::{Facts, Rule, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "cache-and-queue-share-redis",
@@ -17,12 +15,8 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-pub(super) fn is_shared(facts: &Facts<'_>) -> bool {
-    facts.usage.kind() == Some(Use::Queue) && facts.usage.cache.is_some()
-}
-
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let policy = super::eviction_drops_data::evicting_policy(facts).filter(|_| is_shared(facts));
+    let policy = evicting_policy(facts).filter(|_| is_shared(facts));
     let explain = |policy| Explanation {
         evidence: Vec::from_iter(facts.usage.cache.as_ref().map(|cache| format!("Redis is used as {cache}"))),
         ..facts

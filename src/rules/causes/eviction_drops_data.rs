@@ -1,7 +1,7 @@
 //! A full Redis evicts keys that are meant to be kept.
 
 use crate::{
-    manifest::Edit,
+    manifest::{Edit, applications::Use},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{Event, WhenFull, capacity::size},
     verdicts::finding::Finding,
@@ -34,7 +34,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let (redis, server) = (facts.redis, &facts.redis.server);
     // Without a known use, only an append-only file on a lasting volume shows that the data is meant to be kept.
     let persists = server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
-    let why = match evicting_policy(facts).filter(|_| !super::cache_and_queue_share_redis::is_shared(facts)) {
+    let why = match evicting_policy(facts).filter(|_| !is_shared(facts)) {
         Some(policy) if facts.usage.needs_data() => format!("a full Redis would evict data that its clients need: the policy is {policy}"),
         Some(policy) if persists && policy.starts_with("allkeys") => {
             format!("a full Redis would evict data that it persists: the policy is {policy}")
@@ -56,4 +56,8 @@ pub(super) fn evicting_policy<'a>(facts: &Facts<'a>) -> Option<&'a str> {
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("maxmemory-policy", "noeviction")
+}
+
+pub(super) fn is_shared(facts: &Facts<'_>) -> bool {
+    facts.usage.kind() == Some(Use::Queue) && facts.usage.cache.is_some()
 }

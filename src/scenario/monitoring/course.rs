@@ -1,11 +1,8 @@
 //! What Prometheus sees of a master, its replicas and the cache's client while one thing changes: the series that alerts are tested with.
 
-use super::Sample;
+use super::{Sample, query::Labels};
 use crate::plan::built_in::client_metrics;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
-
-/// The labels of a target, as Prometheus attaches them.
-pub type Labels = BTreeMap<String, String>;
 
 /// Something with a threshold, in the words and the unit of features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

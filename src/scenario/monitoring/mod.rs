@@ -8,11 +8,11 @@ mod promtool;
 mod query;
 mod rules;
 
-pub use course::{Course, Labels, Measure, Trouble};
+pub use course::{Course, Measure, Trouble};
 pub use dashboard::{Dashboard, Panel};
 pub(crate) use monitor::scrapes_more_than;
 pub use monitor::{monitored, target};
 pub use promql::Selector;
 pub use promtool::{Expected, Otherwise, Promtool, PromtoolError};
-pub use query::Sample;
+pub use query::{Labels, Sample};
 pub use rules::Rule;

@@ -1,10 +1,10 @@
 //! What a query asks for, and whether a scrape has it.
 
-use super::{
-    Labels,
-    promql::{Asks, Selector},
-};
-use std::fmt;
+use super::promql::{Asks, Selector};
+use std::{collections::BTreeMap, fmt};
+
+/// The labels of a target, as Prometheus attaches them.
+pub type Labels = BTreeMap<String, String>;
 
 /// The label that holds a series' name.
 const NAME: &str = "__name__";

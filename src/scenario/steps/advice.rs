@@ -7,7 +7,10 @@ use crate::{
     manifest::Place,
     scenario::{
         case::Case,
-        steps::{Failure, World, phrase::doc_comment},
+        steps::{
+            Failure, World,
+            phrase::{doc_comment, split},
+        },
     },
     verdicts::finding::{Finding, Fix},
 };
@@ -45,14 +48,6 @@ pub(crate) fn fix_of_step(location: Location, captures: &[(CaptureName, String)]
         fix.text = fix.text.replace(&format!("{{{number}}}"), &groups.iter().map(|(_, text)| text.as_str()).collect::<String>());
     }
     Some(fix)
-}
-
-/// The explanation and the change in the doc comment of a step.
-pub(super) fn split(comment: &str) -> (&str, Option<Fix>) {
-    let parts = [(" Fix: ", true), (" Unsafe fix: ", false)].into_iter().find_map(|(mark, is_safe)| {
-        comment.split_once(mark).map(|(explanation, text)| (explanation, Some(Fix::advice(text.to_owned(), is_safe))))
-    });
-    parts.unwrap_or((comment, None))
 }
 
 #[cfg(test)]

@@ -1,91 +1,25 @@
 //! One client per shard that writes before, during and after the event.
 
-use super::{Run, route::Route, shards::LiveShard};
+use super::{Run, route::Route, shards::Data, writer::Writer};
 use crate::survival::{
     Error, Result,
     deadline::Progress,
     deployment::LIMITS,
     observation::{WriteOutcome, Writes},
     outage::WAIT_MS,
-    traffic::{Endpoint, Fate, Kind, Ledger, Limits, Place, TrafficError, Workload, Write, Writing},
+    traffic::{Fate, Ledger, Workload, Write},
     view::{Member, Problem, ProblemKind, View},
 };
-use futures::future::join_all;
 use std::{
     collections::BTreeSet,
     time::{Duration, SystemTime},
 };
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::sync::watch;
 
 /// Writes per second. An outage is measured to 20 ms.
 const RATE: f64 = 50.0;
 /// Writes per second of the clients that a scenario starts, over four connections.
 const SCENARIO_RATE: f64 = 200.0;
-
-/// What clients write.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Data {
-    pub(crate) kind: Kind,
-    /// Databases, each with the start of its keys. Without any, the run chooses keys in database 0.
-    pub(crate) keys: &'static [(u32, &'static str)],
-}
-
-impl Data {
-    pub(crate) const KEYS: Self = Self { kind: Kind::Strings, keys: &[] };
-    pub(crate) const MIXED: Self = Self { kind: Kind::Mixed, keys: &[] };
-
-    /// `infix` keeps the keys of several clients apart.
-    pub(super) fn workload(self, shard: &LiveShard, infix: &str) -> Workload {
-        let prefix = if shard.is_restricted || self.keys.is_empty() { shard.prefix.as_str() } else { "" };
-        let keys = if self.keys.is_empty() { &[(0, "")] } else { self.keys };
-        let places = keys.iter().map(|(database, start)| Place::new(*database, format!("{prefix}{start}{infix}{{}}"))).collect();
-        Workload { places, kind: self.kind, ..Workload::default() }
-    }
-}
-
-/// A client without a stable address to connect to is replaced when pods get new ones.
-#[derive(Default)]
-pub(super) struct Writer {
-    current: Option<(Endpoint, Writing)>,
-    replaced: Vec<JoinHandle<std::result::Result<Ledger, TrafficError>>>,
-    /// When a poll last saw a new write, and that write.
-    seen: Option<(u64, Write)>,
-}
-
-impl Writer {
-    /// Whether it has started and its latest write, if any, was acknowledged.
-    pub(super) fn is_writing(&self) -> bool {
-        self.current.is_some() && self.seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
-    }
-
-    fn replace(&mut self, next: Option<(Endpoint, Writing)>) {
-        self.replaced.extend(std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())));
-    }
-
-    /// Keeps writing until all connections to the old pod have failed: an outage ends with a write after its last failure.
-    pub(super) async fn stop(mut self) -> Result<Ledger> {
-        let mut stopped = join_all(std::mem::take(&mut self.replaced)).await;
-        if let Some((_, writing)) = self.current.as_ref().filter(|_| self.is_writing()) {
-            writing.settled(Limits::default().exchange()).await;
-        }
-        self.replace(None);
-        stopped.extend(join_all(self.replaced).await);
-        let mut all = Ledger::default();
-        for stopped in stopped {
-            let mut ledger = stopped.map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
-            if ledger.workloads.iter().any(|workload| !workload.complete) {
-                return Err(Error::Undecided("the client pod ended during the event".into()));
-            }
-            // A comparison expects an acknowledged write of each workload.
-            if ledger.acknowledged() == 0 {
-                ledger.workloads.clear();
-            }
-            all.extend(ledger);
-        }
-        all.writes.sort_by_key(|write| write.sent_unix_ns);
-        Ok(all)
-    }
-}
 
 impl Run {
     /// Starts the clients. If they cannot write the way the application would, that is recorded and they connect to the pods.

@@ -25,6 +25,7 @@ mod scenario;
 mod shards;
 mod stall;
 mod upgrade;
+mod writer;
 
 use self::{inject::Lasting, logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
 use super::{
@@ -48,12 +49,12 @@ use crate::{
     },
     targets::{Applied, Target},
 };
-pub(crate) use clients::Data;
 pub(super) use fill::{Filled, Save};
 use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, unmet_need};
 pub(crate) use inject::{FaultKind, Victim, ping_from};
 pub(crate) use scenario::Goal;
+pub(crate) use shards::Data;
 use std::{
     cell::{Cell, RefCell},
     path::PathBuf,

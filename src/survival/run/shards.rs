@@ -1,10 +1,6 @@
 //! The data of each master: its settings and files, the writes before the event, and what is left afterwards.
 
-use super::{
-    Run,
-    clients::{Data, Writer},
-    samples::Sample,
-};
+use super::{Run, samples::Sample, writer::Writer};
 use crate::{
     base::{
         redact::names::{CREDENTIALS, holds},
@@ -15,7 +11,7 @@ use crate::{
         observation::{ReadBack, Shard},
         persistence::Persistence,
         replies,
-        traffic::{Comparison, Fate, Ledger, Limits, Place, Workload, Write, slot_of},
+        traffic::{Comparison, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of},
         view::{Member, Problem, ProblemKind, View},
     },
 };
@@ -25,6 +21,27 @@ use std::collections::{BTreeMap, BTreeSet};
 const WRITES: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
 const TIMING: [&str; 5] = ["appendfsync", "cluster-node-timeout", "min-replicas-max-lag", "min-replicas-to-write", "repl-timeout"];
+
+/// What clients write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Data {
+    pub(crate) kind: Kind,
+    /// Databases, each with the start of its keys. Without any, the run chooses keys in database 0.
+    pub(crate) keys: &'static [(u32, &'static str)],
+}
+
+impl Data {
+    pub(crate) const KEYS: Self = Self { kind: Kind::Strings, keys: &[] };
+    pub(crate) const MIXED: Self = Self { kind: Kind::Mixed, keys: &[] };
+
+    /// `infix` keeps the keys of several clients apart.
+    pub(super) fn workload(self, shard: &LiveShard, infix: &str) -> Workload {
+        let prefix = if shard.is_restricted || self.keys.is_empty() { shard.prefix.as_str() } else { "" };
+        let keys = if self.keys.is_empty() { &[(0, "")] } else { self.keys };
+        let places = keys.iter().map(|(database, start)| Place::new(*database, format!("{prefix}{start}{infix}{{}}"))).collect();
+        Workload { places, kind: self.kind, ..Workload::default() }
+    }
+}
 
 pub(super) struct LiveShard {
     /// Its master when one was last seen.

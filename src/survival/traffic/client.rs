@@ -6,6 +6,7 @@ use super::{
         DISTRUSTED, connect_failed,
         wire::{Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Pipeline, Reply, Tally, Value, Wanted, What},
     },
+    compare::compare,
     link::{Link, Records},
 };
 use crate::targets::{Attached, ContainerRef, Target};
@@ -286,7 +287,7 @@ impl Client {
         loop {
             match records.within(limits.exchange() + GRACE).await? {
                 What::Found(key) => found.push(key),
-                What::Done => return Comparison::of(ledger, found),
+                What::Done => return compare(ledger, found),
                 other => return Err(records.unexpected(&other)),
             }
         }

@@ -6,9 +6,11 @@
 
 pub mod agent;
 mod client;
+mod compare;
 mod comparison;
 mod endpoint;
 mod error;
+mod judge;
 mod ledger;
 mod link;
 mod mcp;

@@ -3,7 +3,7 @@
 use super::{
     Write,
     agent::wire::{Content, EntryId, Fate, Group, There, WriteKind},
-    comparison::Judge,
+    judge::Judge,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

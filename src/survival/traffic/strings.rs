@@ -3,7 +3,7 @@
 use super::{
     Write,
     agent::wire::{Content, There, WriteKind},
-    comparison::Judge,
+    judge::Judge,
 };
 
 /// `writes` are all writes to the key in the order in which they were sent.

@@ -122,7 +122,7 @@ impl Login {
             let (url, password, origin) = (format!("{realm}{joint}{}", encoded(&query)), self.password(), format!("{scheme}://{host}"));
             let login =
                 |url: &str| password.as_deref().filter(|_| url.strip_prefix(&origin).is_some_and(|path| path.starts_with(['/', '?'])));
-            super::registry::follow(connection, Method::Get, &url, "application/json", login)?.0
+            super::redirects::follow(connection, Method::Get, &url, "application/json", login)?.0
         };
         if !answer.status().is_success() {
             return Err(connection.refusal(answer, self.is_known()));

@@ -22,6 +22,7 @@ mod pull;
 #[cfg(test)]
 #[path = "../../../tests/support/registry.rs"]
 mod real;
+mod redirects;
 mod reference;
 mod registries;
 mod registry;

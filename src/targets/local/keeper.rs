@@ -3,9 +3,11 @@
 //! It stays outside the node's PID namespace, so that it lives on when everything within is killed.
 
 use super::{
-    node,
-    run_directory::{self, RunDirectory},
-    status::{self, Stage, Status},
+    process, run_directory,
+    run_directory::RunDirectory,
+    status,
+    status::{Stage, Status},
+    this_node,
 };
 use crate::{
     base::wait::{Look, TimedOut, Until},
@@ -51,7 +53,7 @@ pub(super) struct Orders {
 
 /// Runs the keeper.
 pub(super) fn run(orders: &Orders, arguments: &[OsString]) -> ExitCode {
-    node::name_process(c"conform-keeper");
+    process::name_process(c"conform-keeper");
     let mut status = match status::open_inherited(orders.status, true, true) {
         Ok(status) => status,
         Err(error) => {
@@ -120,10 +122,10 @@ fn enter_user_namespace(orders: &Orders, status: &mut File) -> Result<String, Fa
 fn run_node(orders: &Orders, reason: &str, directory: &Path, arguments: &[OsString], signals: &SigSet) -> Result<u8, Failed> {
     unshare(CloneFlags::CLONE_NEWPID).map_err(at(Stage::PidNamespace, "making a PID namespace"))?;
     let outer = Pid::from_raw(orders.outer);
-    let orders = node::Orders {
+    let orders = this_node::Orders {
         status: orders.status,
         keeper: std::process::id(),
-        keeper_started: node::start_of(Path::new("/proc/self/stat")).map_err(at(Stage::Start, "reading /proc/self/stat"))?,
+        keeper_started: process::start_of(Path::new("/proc/self/stat")).map_err(at(Stage::Start, "reading /proc/self/stat"))?,
         directory: directory.to_owned(),
         single_user: reason.to_owned(),
         outer: orders.outer,
@@ -133,7 +135,7 @@ fn run_node(orders: &Orders, reason: &str, directory: &Path, arguments: &[OsStri
     std::fs::DirBuilder::new().mode(0o700).create(&temporary).map_err(at(Stage::Start, "making a directory for temporary files"))?;
     let mut node = Command::new("/proc/self/exe")
         .env("TMPDIR", temporary)
-        .arg(node::WITHIN)
+        .arg(this_node::WITHIN)
         .arg(serde_json::to_string(&orders).map_err(|error| (Stage::Start, "writing orders", io::Error::other(error)))?)
         .args(arguments)
         .spawn()
@@ -168,7 +170,7 @@ fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8>
             }
             signal => {
                 asked = true;
-                let node = node::pid_of(node)?;
+                let node = process::pid_of(node)?;
                 on_signal(node, signal)?;
                 kill(node, signal)?;
             }

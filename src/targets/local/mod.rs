@@ -7,6 +7,8 @@ pub mod control;
 mod id_map;
 mod keeper;
 pub mod node;
+mod process;
 mod run_directory;
 pub mod runtime;
 mod status;
+mod this_node;

@@ -10,26 +10,6 @@ use std::{
 const BEGIN: &str = "<!-- imports: made from the code; UPDATE=1 cargo test --test suite architecture -->";
 const END: &str = "<!-- end of imports -->";
 
-/// The folders whose modules still import each other, and those modules. Add none.
-const CIRCLES: &[(&str, &[&str])] = &[
-    ("src/cli", &["images", "target", "what"]),
-    ("src/manifest/redis", &["relevant", "roles", "stand_in"]),
-    ("src/manifest/render/compose", &["paths", "resolve"]),
-    ("src/rules/causes", &["cache_and_queue_share_redis", "eviction_drops_data"]),
-    ("src/scenario/steps", &["advice", "phrase"]),
-    ("src/scenario/steps/faults", &["failover", "partition"]),
-    ("src/survival/run", &["clients", "route", "shards"]),
-    ("src/survival/traffic", &["comparison", "streams", "strings"]),
-    ("src/survival/traffic/agent", &["connection", "discovery"]),
-    ("src/targets/image_store", &["login", "registry"]),
-    ("src/targets/local", &["keeper", "node", "runtime"]),
-    ("src/targets/local/control", &["cluster", "controllers", "deletion", "kubelet", "pods", "policies"]),
-    ("src/targets/local/control/controllers", &["claims", "scheduler"]),
-    ("src/targets/local/control/kubelet", &["container", "pod"]),
-    ("src/targets/local/runtime", &["cgroup", "container", "facts", "running"]),
-    ("src/verdicts", &["survival", "workers"]),
-];
-
 /// The names of a path below `crate`.
 type Module = Vec<String>;
 type Graph = BTreeMap<String, BTreeSet<String>>;
@@ -106,7 +86,7 @@ fn reached<'g>(from: &str, graph: &'g Graph) -> BTreeSet<&'g str> {
 }
 
 #[test]
-fn no_further_module_imports_itself_through_others() {
+fn no_module_imports_itself_through_others() {
     let folders: BTreeSet<String> = sources("src").iter().filter_map(|file| Some(file.parent()?.to_string_lossy().into_owned())).collect();
     let graphs: Vec<(&String, Graph)> = folders.iter().map(|folder| (folder, imports(folder))).collect();
     let mut circles = Vec::new();
@@ -114,8 +94,7 @@ fn no_further_module_imports_itself_through_others() {
         let modules: Vec<&str> = graph.keys().map(String::as_str).filter(|module| reached(module, graph).contains(module)).collect();
         circles.extend((!modules.is_empty()).then_some((folder.as_str(), modules)));
     }
-    let known: Vec<(&str, Vec<&str>)> = CIRCLES.iter().map(|(folder, modules)| (*folder, modules.to_vec())).collect();
-    assert_eq!(circles, known, "these modules import each other in a circle");
+    assert!(circles.is_empty(), "these modules import each other in a circle: {circles:?}");
 }
 
 /// The released names in `src/compat/` resolve below `crate` too.

@@ -3,6 +3,7 @@
 //! Why events and not serde: `docs/decisions/0001-yaml.md`.
 
 use super::{
+    error::TEMPLATE,
     guard::{Cost, Guard},
     json::bytes,
     pointer::FEW_KEYS,
@@ -117,8 +118,6 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
     Ok((documents, composer.remarks))
 }
 
-/// Ends the error for a text that another program must fill in.
-pub(in crate::manifest) const TEMPLATE: &str = "; this is a template: render it first (`helm template … > rendered.yaml`)";
 const UNKNOWN_ANCHOR: &str =
     "a value that begins with `*` refers to an anchor, and there is none of that name: quote it if it is meant as text";
 

@@ -6,7 +6,7 @@ mod system;
 use super::{roles::ContainerId, stand_in::nearly::is_nearly};
 use crate::manifest::{
     Index, ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in,
-    object::{index::POD_NAME, json::text, selector},
+    object::{index::leads_to, json::text, selector},
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -274,21 +274,6 @@ impl<'s> Needed<'s> {
             }
         }
     }
-}
-
-/// Whether a Service leads to pods of the workload, or to one of them by its name.
-pub(in crate::manifest) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
-    let Some(mut wanted) = service.at("/spec/selector").and_then(Value::as_object).cloned() else { return false };
-    if let Some(pod) = wanted.remove(POD_NAME) {
-        let set = pod.as_str().and_then(|pod| pod.rsplit_once('-')).map(|(set, _)| set);
-        if workload.object.kind() != "StatefulSet" || set != Some(workload.object.name()) {
-            return false;
-        }
-        if wanted.is_empty() {
-            return true;
-        }
-    }
-    selector::selects(&Value::Object(wanted), workload.labels())
 }
 
 #[cfg(test)]

@@ -59,7 +59,8 @@ pub(crate) use names::Names;
 pub(in crate::manifest) use paths::{
     ServiceNames, chosen_by_env, has_redis_image, is_named_for_compose, mounted_folders, only_changes, sources,
 };
-pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of, project_name};
+pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
+pub(crate) use resolve::project_name;
 use serde_json::{Value, json};
 use std::{
     borrow::Cow,

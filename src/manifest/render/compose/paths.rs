@@ -27,12 +27,6 @@ use std::{
 /// Where a Compose file is looked for, in the order of Docker Compose.
 const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
-/// A text without what Docker Compose does not allow in the name of a project.
-pub(crate) fn project_name(text: &str) -> String {
-    let name = text.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter), "");
-    name.trim_start_matches(['_', '-']).to_owned()
-}
-
 pub(crate) fn has_default_name(file: &Path) -> bool {
     NAMES.iter().any(|name| file.ends_with(name))
 }

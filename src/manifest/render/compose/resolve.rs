@@ -3,13 +3,13 @@
 //! Each document goes through Compose's steps in Compose's order: variables, long forms, `include`, `extends`, merging.
 
 use super::{
-    Project, Remarks,
-    canonical::{self, entries_mut, is_remote, scalar, visit},
+    Project, Remarks, canonical,
+    canonical::{entries_mut, is_remote, scalar, visit},
     environment::{Environment, PROJECT_NAME, admit},
     merge::{merge, reset, take_tags},
-    paths::project_name,
     unread::Unread,
-    unset::{self, Filler},
+    unset,
+    unset::Filler,
     variables::{Variables, lookup},
     written::File,
 };
@@ -341,4 +341,10 @@ impl Document {
             }
         }
     }
+}
+
+/// A text without what Docker Compose does not allow in the name of a project.
+pub(crate) fn project_name(text: &str) -> String {
+    let name = text.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter), "");
+    name.trim_start_matches(['_', '-']).to_owned()
 }

@@ -6,6 +6,7 @@ use crate::{
     survival::{
         run::{FaultKind, Run, Victim},
         topology::election_ms,
+        traffic::Observation,
         view::{Member, Topology, View},
     },
 };
@@ -16,8 +17,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// Redis counts its replicas once a second, and each reports once a second.
+const COUNTED: Duration = Duration::from_secs(2);
+
 /// What a vote, a promotion and two busy cores add to the settings of the Sentinels.
-pub(super) const ELECTION: Duration = Duration::from_secs(2);
+const ELECTION: Duration = Duration::from_secs(2);
 /// A pause that a healthy Redis may have: a fork of a large process, a disk that writes back.
 const USUAL_PAUSE: Duration = Duration::from_secs(2);
 /// How long clients may take to find the master: some connections that time out.
@@ -241,7 +245,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         return Err(world.lost(&run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}")).await);
     }
     // A lost master takes with it what no replica had yet, and nothing from before.
-    let alone = super::partition::alone_at_most(&run);
+    let alone = alone_at_most(&run);
     let last_of = |run_id: &&String| {
         let acknowledged = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.run_id.as_deref() == Some(run_id));
         acknowledged.map(|write| write.answered_unix_ns).max()
@@ -262,7 +266,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 #[then("the old master comes back as a replica and has what clients wrote")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
     let (ledger, run) = (world.ledger().await?, world.agreed().await?);
-    let (old, seen) = (old_master(&run)?.pod, super::partition::roles_over_time(&run).await?);
+    let (old, seen) = (old_master(&run)?.pod, roles_over_time(&run).await?);
     if seen.masters().iter().all(|master| *master == old) {
         return Err(Failure::skipped(format!("{old} restarted before the Sentinels replaced it, so there is no old master")));
     }
@@ -286,4 +290,14 @@ async fn each_pod_is_deleted(world: &mut World) -> Step {
         world.redis_becomes_ready(None).await?;
     }
     Ok(())
+}
+
+/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
+pub(super) fn alone_at_most(run: &Run) -> Duration {
+    let lag = run.observation.borrow().shards[0].config.get("min-replicas-max-lag").and_then(|lag| lag.parse().ok());
+    Duration::from_secs(lag.unwrap_or(10)) + COUNTED + ELECTION
+}
+
+pub(super) async fn roles_over_time(run: &Run) -> Step<Observation> {
+    run.stop_observing().await?.ok_or_else(|| Failure::broken("no earlier step injected a fault into a set with Sentinels"))
 }

@@ -1,13 +1,13 @@
 //! Steps about links between Redis and Sentinel pods that are cut or lose packets.
 
-use super::failover::{ELECTION, old_master};
+use super::failover::{alone_at_most, old_master, roles_over_time};
 use crate::{
     base::wait::{Look, Until},
     scenario::steps::{Failure, Step, World},
     survival::{
         Event,
         run::{Run, Victim},
-        traffic::{Answer, NOBODYS, Observation},
+        traffic::{Answer, NOBODYS},
         view::Member,
     },
     targets::{Link, Loss},
@@ -17,19 +17,6 @@ use std::{
     num::NonZeroU16,
     time::{Duration, Instant},
 };
-
-/// Redis counts its replicas once a second, and each reports once a second.
-const COUNTED: Duration = Duration::from_secs(2);
-
-/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
-pub(super) fn alone_at_most(run: &Run) -> Duration {
-    let lag = run.observation.borrow().shards[0].config.get("min-replicas-max-lag").and_then(|lag| lag.parse().ok());
-    Duration::from_secs(lag.unwrap_or(10)) + COUNTED + ELECTION
-}
-
-pub(super) async fn roles_over_time(run: &Run) -> Step<Observation> {
-    run.stop_observing().await?.ok_or_else(|| Failure::broken("no earlier step injected a fault into a set with Sentinels"))
-}
 
 impl World {
     /// Makes the links among the pods of the chosen members lose packets. The first two of them show that it does.

@@ -6,6 +6,7 @@ mod topics;
 use crate::{
     manifest::Place,
     scenario::steps::{Failure, Step, World, words::PARAMETERS},
+    verdicts::finding::Fix,
 };
 use cucumber::{
     codegen::{
@@ -61,7 +62,7 @@ fn of<S: StepConstructor<World> + Collect>(keyword: &'static str, order: usize) 
         let expression = readable(regex().as_str());
         let place =
             Place { file: Arc::new(PathBuf::from(location.path)), line: u64::from(location.line), column: u64::from(location.column) };
-        let explanation = super::advice::split(doc_comment(location)).0;
+        let explanation = split(doc_comment(location)).0;
         let (topic, part) = topics::position(&expression, &place.file);
         let title = topics::all().nth(topic).map_or("", |(title, _)| title);
         ([topic, order, part], Phrase { keyword, expression, explanation, topic: title, place })
@@ -98,6 +99,14 @@ pub(crate) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
         Some(row) => Err(Failure::broken(format!("a row of the table has another number of cells than its header: {}", row.join(" | ")))),
         None => Ok(table.rows.clone()),
     }
+}
+
+/// The explanation and the change in the doc comment of a step.
+pub(super) fn split(comment: &str) -> (&str, Option<Fix>) {
+    let parts = [(" Fix: ", true), (" Unsafe fix: ", false)].into_iter().find_map(|(mark, is_safe)| {
+        comment.split_once(mark).map(|(explanation, text)| (explanation, Some(Fix::advice(text.to_owned(), is_safe))))
+    });
+    parts.unwrap_or((comment, None))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! One connection to a Redis, with exact knowledge of what was sent on it and what came back.
 
 use super::{
-    discovery, resp,
+    resp,
     stream::Stream,
-    wire::{Address, Limits, Route, Value},
+    wire::{Address, Limits, Value},
 };
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use tokio::{
@@ -70,22 +70,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Looks the name up by the pod's resolver, connects, with TLS where the address asks for it, and shakes hands: AUTH, SELECT, INFO
-    /// server. Where Sentinels are named they are asked first, and the server that they name must call itself master.
-    pub(super) async fn open(address: &Address, limits: Limits) -> Result<Self, Lost> {
-        match &address.route {
-            None => Self::to(address, limits).await,
-            Some(Route::Sentinels { master, at, login }) => {
-                let (host, port) = discovery::master(master, at, login, limits).await?;
-                let mut connection = Self::to(&discovery::announced(address, &host, port), limits).await?;
-                discovery::is_master(&mut connection).await?;
-                Ok(connection)
-            }
-            Some(Route::Cluster { seeds, key }) => discovery::owner(key, seeds, address, limits).await,
-        }
-    }
-
-    /// Connects to the address's own host and port.
+    /// Looks the address's own host up by the pod's resolver, connects, with TLS where the address asks for it, and shakes hands: AUTH,
+    /// SELECT, INFO server.
     pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
         // Until TLS stands no command can have been carried out, whatever keeps it from standing.
         let refused = |why: &dyn std::fmt::Display| Lost::NotSent(format!("{NOT_SENT} {address:?}: {why}"));

@@ -2,7 +2,7 @@
 
 use super::{
     connection::{Connection, Lost, UNRESOLVED, is_unavailable},
-    wire::{Address, Limits, Value},
+    wire::{Address, Limits, Route, Value},
 };
 use crate::base::wait::pause;
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -21,6 +21,21 @@ const HEAD_START: Duration = Duration::from_millis(10);
 const HEAD_START_OVER_TLS: Duration = Duration::from_millis(100);
 /// More redirects mean that the nodes disagree.
 const MAX_REDIRECTS: usize = 4;
+
+/// Connects to the server that the address leads to. Where Sentinels are named they are asked first, and the server that they name must
+/// call itself master.
+pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connection, Lost> {
+    match &address.route {
+        None => Connection::to(address, limits).await,
+        Some(Route::Sentinels { master: name, at, login }) => {
+            let (host, port) = master(name, at, login, limits).await?;
+            let mut connection = Connection::to(&announced(address, &host, port), limits).await?;
+            is_master(&mut connection).await?;
+            Ok(connection)
+        }
+        Some(Route::Cluster { seeds, key }) => owner(key, seeds, address, limits).await,
+    }
+}
 
 /// The first success, or all errors. The first attempt is chosen at random, because an isolated server keeps naming an old master.
 async fn race<T>(mut attempts: Vec<impl Future<Output = Result<T, String>>>, login: &Address, limits: Limits) -> Result<T, String> {
@@ -77,7 +92,7 @@ async fn resolved(mut address: Address, limits: Limits) -> std::io::Result<Vec<A
 }
 
 /// The login at a server that another one named. Its certificate must be for that name.
-pub(super) fn announced(login: &Address, host: &str, port: u16) -> Address {
+fn announced(login: &Address, host: &str, port: u16) -> Address {
     let mut address = login.at(host, port);
     if let Some(tls) = &mut address.tls {
         tls.trust.name = None;
@@ -86,7 +101,7 @@ pub(super) fn announced(login: &Address, host: &str, port: u16) -> Address {
 }
 
 /// Host and port of the master, from the first Sentinel that knows one.
-pub(super) async fn master(name: &str, at: &[(String, u16)], login: &Address, limits: Limits) -> Result<(String, u16), Lost> {
+async fn master(name: &str, at: &[(String, u16)], login: &Address, limits: Limits) -> Result<(String, u16), Lost> {
     let named = ask_any(at, login, limits, |sentinel| async move {
         named_by(&sentinel, name, limits).await.map_err(|why| format!("{}:{} {why}", sentinel.host, sentinel.port))
     });
@@ -103,7 +118,7 @@ async fn named_by(sentinel: &Address, name: &str, limits: Limits) -> Result<(Str
 }
 
 /// A Sentinel may name a server that is not yet, or no longer, a master.
-pub(super) async fn is_master(connection: &mut Connection) -> Result<(), Lost> {
+async fn is_master(connection: &mut Connection) -> Result<(), Lost> {
     let mut reply = connection.command(&["ROLE"]).await;
     if reply.as_ref().is_ok_and(is_unavailable) {
         reply = connection.command(&["INFO", "replication"]).await;
@@ -120,7 +135,7 @@ pub(super) async fn is_master(connection: &mut Connection) -> Result<(), Lost> {
 }
 
 /// A connection to the cluster node that owns the key.
-pub(super) async fn owner(key: &str, seeds: &[(String, u16)], login: &Address, limits: Limits) -> Result<Connection, Lost> {
+async fn owner(key: &str, seeds: &[(String, u16)], login: &Address, limits: Limits) -> Result<Connection, Lost> {
     ask_any(seeds, login, limits, |seed| follow_redirects(seed, key, limits)).await.map_err(Lost::NotSent)
 }
 

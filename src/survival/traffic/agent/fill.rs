@@ -1,7 +1,8 @@
 //! Writes or counts batches of keys as fast as Redis takes them. One encoded command serves all batches.
 
 use super::{
-    connection::{Connection, Lost},
+    connection::Lost,
+    discovery::connect,
     value,
     wire::{Fill, Tally, Value},
 };
@@ -33,7 +34,7 @@ pub(super) async fn run(fill: &Fill) -> Tally {
 }
 
 async fn batches(fill: &Fill, keys: &mut u64) -> Result<(), Lost> {
-    let mut connection = Connection::open(&fill.address, fill.limits).await?;
+    let mut connection = connect(&fill.address, fill.limits).await?;
     let mut words = vec![Vec::from(if fill.only_count { "EXISTS" } else { "MSET" })];
     for index in 0..BATCH {
         words.push(key(&fill.prefix, PLACEHOLDER, index));

@@ -2,6 +2,7 @@
 
 use super::{
     connection::{Connection, Lost},
+    discovery::connect,
     output::{OutputClosed, Sink},
     wire::{Address, Limits, Value, What},
 };
@@ -20,7 +21,7 @@ pub(super) async fn run(
     sink: &Sink,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
-    let opened = async { Ok::<_, String>((Connection::open(address, limits).await?, Connection::open(address, limits).await?)) };
+    let opened = async { Ok::<_, String>((connect(address, limits).await?, connect(address, limits).await?)) };
     let (mut deaf, mut watcher) = match opened.await {
         Ok(pair) => pair,
         Err(reason) => return sink.say(What::Failed { reason }).await,

@@ -18,9 +18,10 @@ pub(crate) mod value;
 pub(crate) mod wire;
 mod writer;
 
+use connection::Lost;
 pub(super) use connection::connect_failed;
-use connection::{Connection, Lost};
 pub(crate) use connection::{is_unresolved, was_not_sent};
+use discovery::connect;
 pub use observe::NOBODYS;
 use output::{OutputClosed, Sink};
 use std::{
@@ -163,7 +164,7 @@ async fn ended(mut tasks: JoinSet<Result<(), OutputClosed>>, who: &str, sink: &S
 async fn replies(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> Vec<Reply> {
     let (mut answers, mut run_id) = (Vec::new(), None);
     let exchange = async {
-        let mut connection = Connection::open(address, limits).await?;
+        let mut connection = connect(address, limits).await?;
         run_id = connection.run_id.take();
         let mut packed = Vec::new();
         for command in commands {

@@ -4,7 +4,7 @@
 use super::{
     Clock,
     connection::Connection,
-    ended,
+    discovery, ended,
     output::{OutputClosed, Sink},
     wire::{Address, Limits, Observed, Server, Standing, Value, What},
 };
@@ -138,9 +138,9 @@ impl Look {
 /// By its address, or by its name: a pod that was recreated has another address.
 async fn connect(server: &Server, limits: Limits) -> Option<Connection> {
     let address = &server.address;
-    let Some(host) = server.name.clone() else { return Connection::open(address, limits).await.ok() };
+    let Some(host) = server.name.clone() else { return discovery::connect(address, limits).await.ok() };
     let anew = Address { host, ..address.clone() };
-    let (known, anew) = (Connection::open(address, limits), Connection::open(&anew, limits));
+    let (known, anew) = (discovery::connect(address, limits), discovery::connect(&anew, limits));
     select_ok([known.boxed(), anew.boxed()]).await.ok().map(|(connection, _)| connection)
 }
 

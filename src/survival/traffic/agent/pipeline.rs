@@ -2,6 +2,7 @@
 
 use super::{
     connection::{Connection, Lost},
+    discovery::connect,
     value,
     wire::{Pipeline, Tally, Value},
 };
@@ -63,7 +64,7 @@ async fn batch(
     let from = |number: u64| move |lost: Lost| (numbers.end - number, lost);
     let mut connection = match open {
         Some(open) => open,
-        None => Connection::open(&pipeline.address, pipeline.limits).await.map_err(from(numbers.start))?,
+        None => connect(&pipeline.address, pipeline.limits).await.map_err(from(numbers.start))?,
     };
     let mut packed = Vec::new();
     for number in numbers.clone() {

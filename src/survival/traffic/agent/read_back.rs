@@ -2,6 +2,7 @@
 
 use super::{
     connection::{Connection, is_unavailable},
+    discovery::connect,
     output::{OutputClosed, Sink},
     wire::{Address, Content, EntryId, Found, Group, Limits, There, Value, Wanted, What},
 };
@@ -35,7 +36,7 @@ pub(super) async fn run(address: Address, databases: Vec<Wanted>, limits: Limits
 /// is asked here is what Redis holds, not when it can be reached.
 async fn reach(address: &Address, limits: Limits) -> Result<Connection, TimedOut> {
     let open = || async {
-        Ok(match Connection::open(address, limits).await {
+        Ok(match connect(address, limits).await {
             Ok(connection) => Look::Ready(connection),
             Err(lost) => Look::NotYet(lost.into()),
         })

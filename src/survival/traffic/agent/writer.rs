@@ -4,6 +4,7 @@
 use super::{
     Clock, answer_of,
     connection::Connection,
+    discovery::connect,
     ended,
     output::{OutputClosed, Sink},
     read_back::entry_id,
@@ -203,7 +204,7 @@ impl Writer {
             Some(open) => open,
             None => {
                 let address = Address { db, ..self.plan.address.clone() };
-                let connection = match Connection::open(&address, self.plan.limits).await {
+                let connection = match connect(&address, self.plan.limits).await {
                     Ok(connection) => connection,
                     Err(lost) => return Ok((answer_of(Err(lost)), None)),
                 };

@@ -1,39 +1,30 @@
-//! One cluster: its objects, its network, its nodes, and the tasks that keep them in step.
+//! One cluster: its objects, its network and its nodes.
 
 use super::{
-    addresses, controllers,
-    json::{self, text},
-    kubelet::Kubelets,
+    addresses, json,
+    json::text,
     machine,
-    node::Nodes,
+    node::{Nodes, OBSERVER},
     options::LocalOptions,
-    plane, policies,
+    policies,
     store::Store,
 };
 use crate::{
-    base::wait::pause,
     manifest::{ImageRef, ObjectKey},
     targets::{
         Skip, TargetError,
         image_store::Pull,
         links::Cuts,
-        local::runtime::{Isolation, Names, Network, storage},
+        local::runtime::{Isolation, Network},
     },
 };
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
-    future::pending,
     sync::{Arc, Mutex, atomic::AtomicBool},
 };
-use tokio::{
-    sync::{self, RwLock},
-    task::JoinSet,
-};
+use tokio::{sync, sync::RwLock};
 use tokio_util::sync::CancellationToken;
-
-/// A node that no fault reaches: the client pods run there.
-pub(super) const OBSERVER: &str = "observer";
 
 /// One cluster.
 pub(super) struct Cluster {
@@ -41,7 +32,6 @@ pub(super) struct Cluster {
     pub(super) options: LocalOptions,
     pub(super) nodes: Nodes,
     pub(super) network: Arc<Network>,
-    pub(super) kubelets: Kubelets,
     /// Held for writing while many objects come in at once: controllers then see all or none of them.
     pub(super) gate: RwLock<()>,
     /// What was applied last, by object.
@@ -86,7 +76,6 @@ impl Cluster {
             store: Store::new(),
             nodes: Nodes::new(names.iter().cloned().chain([OBSERVER.to_owned()])),
             network,
-            kubelets: Kubelets::default(),
             gate: RwLock::default(),
             applied: Mutex::default(),
             cuts: sync::Mutex::default(),
@@ -152,106 +141,6 @@ impl Cluster {
             *enforced = wanted;
         }
         Ok(())
-    }
-
-    /// Starts the tasks that keep the cluster in step.
-    pub(super) fn run(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
-        tasks.spawn(control(self.clone()));
-        tasks.spawn(carry(self.clone()));
-        tasks.spawn(host(self.clone()));
-    }
-}
-
-/// Controllers look at each change, and when one of them asked to.
-async fn control(cluster: Arc<Cluster>) {
-    let mut changes = cluster.store.state_changes();
-    loop {
-        changes.mark_unchanged();
-        let again = {
-            let _all_or_nothing = cluster.gate.read().await;
-            controllers::reconcile(&cluster.store, &cluster.options, &cluster.nodes)
-        };
-        let due = async {
-            match again {
-                Some(again) => pause(again).await,
-                None => pending().await,
-            }
-        };
-        tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
-            () = due => {}
-        }
-    }
-}
-
-/// The network follows the objects; disks of volumes that are gone are emptied.
-async fn carry(cluster: Arc<Cluster>) {
-    let mut changes = cluster.store.state_changes();
-    let mut known = (Vec::new(), Names::default());
-    let mut disks: BTreeMap<String, String> = BTreeMap::new();
-    loop {
-        changes.mark_unchanged();
-        let wanted = plane::desired(&cluster.store);
-        if wanted.1 != known.1 {
-            cluster.network.set_names(wanted.1.clone());
-        }
-        if wanted.0 != known.0
-            && let Err(error) = cluster.network.set_services(&wanted.0).await
-        {
-            tracing::error!("{:#}", anyhow::Error::from(error));
-        }
-        known = wanted;
-        if let Err(error) = cluster.enforce_policies().await {
-            tracing::error!("{:#}", anyhow::Error::from(error));
-        }
-        let now: BTreeMap<String, String> = cluster
-            .store
-            .list("PersistentVolume", None)
-            .iter()
-            .filter_map(|volume| Some((text(volume, "/metadata/uid").to_owned(), disk(&cluster.options.name, volume)?)))
-            .collect();
-        for (uid, directory) in std::mem::replace(&mut disks, now) {
-            if !disks.contains_key(&uid) {
-                let removed = tokio::task::spawn_blocking(move || storage::remove(&directory)).await;
-                if let Ok(Err(error)) = removed {
-                    tracing::warn!(%error, "a volume was not removed");
-                }
-            }
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// The directory of a volume that a provisioner made and that goes with it.
-fn disk(cluster: &str, volume: &Value) -> Option<String> {
-    if volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete"
-        || !json::has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by")
-    {
-        return None;
-    }
-    let handle = text(volume, "/spec/csi/volumeHandle");
-    if !handle.is_empty() {
-        return Some(format!("{cluster}/disks/{handle}"));
-    }
-    let node = text(volume, "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0");
-    let path = text(volume, "/spec/hostPath/path").trim_start_matches('/');
-    (!node.is_empty() && !path.is_empty()).then(|| format!("{cluster}/nodes/{node}/{path}"))
-}
-
-/// Kubelets look at each change.
-async fn host(cluster: Arc<Cluster>) {
-    let mut changes = cluster.store.state_changes();
-    loop {
-        changes.mark_unchanged();
-        {
-            let _all_or_nothing = cluster.gate.read().await;
-            cluster.kubelets.reconcile(&cluster);
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
     }
 }
 

@@ -24,11 +24,13 @@ mod policies;
 mod random;
 mod store;
 mod taint;
+mod tasks;
 mod users;
 mod verbs;
 
 use crate::targets::{Target, TargetError};
 use cluster::Cluster;
+use kubelet::Kubelets;
 pub use options::{DISK, LOCAL_PATH, LocalOptions};
 use std::sync::Arc;
 use tokio::{sync::Mutex, task::JoinSet};
@@ -36,6 +38,7 @@ use tokio::{sync::Mutex, task::JoinSet};
 /// A cluster of its own on this machine; only within the node that `local::node` enters.
 pub struct LocalTarget {
     cluster: Arc<Cluster>,
+    kubelets: Arc<Kubelets>,
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -46,15 +49,15 @@ impl LocalTarget {
     /// [`TargetError::Broken`] when its network cannot be made.
     pub async fn start(options: LocalOptions) -> Result<Arc<dyn Target>, TargetError> {
         let cluster = Cluster::new(options).await?;
-        let mut tasks = JoinSet::new();
-        cluster.run(&mut tasks);
-        Ok(Arc::new(Self { cluster, tasks: Mutex::new(tasks) }))
+        let kubelets = Arc::default();
+        let tasks = tasks::start(&cluster, &kubelets);
+        Ok(Arc::new(Self { cluster, kubelets, tasks: Mutex::new(tasks) }))
     }
 }
 
 impl Drop for LocalTarget {
     /// A net under `down`: what it leaves goes with the node.
     fn drop(&mut self) {
-        self.cluster.kubelets.kill();
+        self.kubelets.kill();
     }
 }

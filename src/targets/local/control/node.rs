@@ -7,6 +7,9 @@ use std::{
 };
 use tokio::time::Instant;
 
+/// A node that no fault reaches: the client pods run there.
+pub(super) const OBSERVER: &str = "observer";
+
 /// The power of each node.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(Mutex<BTreeMap<String, Option<Instant>>>);

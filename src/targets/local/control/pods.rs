@@ -1,10 +1,11 @@
 //! Makes, judges and deletes pods: what several controllers need of them.
 
 use super::{
-    admission::{self, limit_range},
-    clock,
-    cluster::OBSERVER,
-    json::{self, default, entry, holds, key_of, list, list_mut, number, text},
+    admission,
+    admission::limit_range,
+    clock, json,
+    json::{default, entry, holds, key_of, list, list_mut, number, text},
+    node::OBSERVER,
     random,
     store::{Refusal, Store},
 };

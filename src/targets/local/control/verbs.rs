@@ -5,12 +5,13 @@ use super::{
         node,
         runtime::{ExecError, FreezeError, Running, facts, power, storage},
     },
-    DISK, LOCAL_PATH, LocalTarget, apply,
-    cluster::OBSERVER,
-    deletion, eviction, fields,
-    json::{self, key_of, text},
-    kubelet::{self, Instance},
-    merge, pods,
+    DISK, LOCAL_PATH, LocalTarget, apply, deletion, eviction, fields, json,
+    json::{key_of, text},
+    kubelet,
+    kubelet::Instance,
+    merge,
+    node::OBSERVER,
+    pods,
     store::Refusal,
     users,
 };
@@ -227,7 +228,7 @@ impl Target for LocalTarget {
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
         self.known(node)?;
         if self.cluster.nodes.set_power(node, false) {
-            self.cluster.kubelets.cut_power(|pod| pod.node() == node).await;
+            self.kubelets.cut_power(|pod| pod.node() == node).await;
             self.cluster.store.nudge();
         }
         Ok(())
@@ -251,7 +252,7 @@ impl Target for LocalTarget {
         for node in &nodes {
             cluster.nodes.set_power(node, false);
         }
-        cluster.kubelets.cut_power(|pod| pod.node() != OBSERVER).await;
+        self.kubelets.cut_power(|pod| pod.node() != OBSERVER).await;
         let mut bare = Vec::new();
         for pod in cluster.store.list("Pod", None) {
             if text(&pod, "/spec/nodeName") == OBSERVER {
@@ -352,7 +353,7 @@ impl Target for LocalTarget {
         let shares = |other: &Running| {
             other.mounts().iter().any(|mount| !mount.read_only && (mount.source.starts_with(&source) || source.starts_with(&mount.source)))
         };
-        let containers = self.cluster.kubelets.pod(text(&pod, "/metadata/uid")).map(|pod| pod.running()).unwrap_or_default();
+        let containers = self.kubelets.pod(text(&pod, "/metadata/uid")).map(|pod| pod.running()).unwrap_or_default();
         let pids: Vec<i32> =
             containers.into_iter().filter(shares).flat_map(|running| running.processes()).map(|process| process.pid).collect();
         power::watch(&source, &pids).await.map_err(|error| TargetError::broken(format!("tracing {container}"), error))
@@ -370,7 +371,7 @@ impl Target for LocalTarget {
 
     async fn down(&self) -> Result<(), TargetError> {
         self.tasks.lock().await.shutdown().await;
-        self.cluster.kubelets.end().await;
+        self.kubelets.end().await;
         let (name, has_mounts) = (self.cluster.options.name.clone(), self.cluster.resizable_volumes.load(Ordering::Relaxed));
         let removed = tokio::task::spawn_blocking(move || {
             if has_mounts { storage::remove_with_mounts(&name) } else { storage::remove(&name) }?;
@@ -393,7 +394,7 @@ impl LocalTarget {
         let ContainerRef { namespace, pod, container } = container;
         let object = self.cluster.store.get(&key_of("Pod", namespace, pod));
         let object = object.ok_or_else(|| TargetError::Missing(format!("pod {namespace}/{pod}")))?;
-        let runtime = self.cluster.kubelets.pod(text(&object, "/metadata/uid"));
+        let runtime = self.kubelets.pod(text(&object, "/metadata/uid"));
         let instance = runtime.and_then(|runtime| runtime.container(container));
         instance
             .map(|instance| (object, instance))

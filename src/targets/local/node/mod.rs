@@ -6,12 +6,16 @@
 mod error;
 mod trial;
 
+pub use super::this_node::run_directory;
 use super::{
-    id_map,
-    keeper::{self, Orders as KeeperOrders},
+    id_map, keeper,
+    keeper::Orders as KeeperOrders,
+    process::{name_process, pid_of, start_of},
     run_directory::{self, RunDirectory},
-    runtime::{container, facts, syncs},
-    status::{self, Inherited, Stage, Status},
+    runtime::{cgroup, container, facts, syncs},
+    status,
+    status::{Inherited, Stage, Status},
+    this_node::{NODE, Node, Orders, WITHIN},
 };
 pub use error::EnterError;
 use error::explain;
@@ -32,7 +36,6 @@ use std::{
     os::unix::process::{CommandExt, ExitStatusExt},
     path::{Path, PathBuf},
     process::{Child, Command, ExitCode, Stdio},
-    sync::OnceLock,
 };
 pub(crate) use trial::trial;
 
@@ -43,33 +46,6 @@ fn start(doing: impl Into<String>) -> impl FnOnce(io::Error) -> EnterError {
 
 /// The hidden first argument of a keeper.
 const KEEPER: &str = "__keeper";
-/// The hidden first argument of a node.
-pub(super) const WITHIN: &str = "__node";
-
-/// What the keeper passes to the node.
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
-pub(super) struct Orders {
-    /// Where the status line goes.
-    pub(super) status: i32,
-    /// The keeper's PID, as the outer `/proc` has it.
-    pub(super) keeper: u32,
-    /// Its start time.
-    pub(super) keeper_started: u64,
-    /// The run directory.
-    pub(super) directory: PathBuf,
-    /// Why there is only a single user; empty if there are many.
-    pub(super) single_user: String,
-    /// The process that the user started, as the outer `/proc` has it.
-    pub(super) outer: i32,
-}
-
-static NODE: OnceLock<Node> = OnceLock::new();
-
-struct Node {
-    orders: Orders,
-    /// This process, as the outer `/proc` has it.
-    outside: Option<i32>,
-}
 
 /// Plays the hidden role that the arguments name, if they name one; to be called first of all, before any thread exists.
 /// `run` is what the node is for: it gets the arguments that were given to [`enter`].
@@ -86,7 +62,7 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
         WITHIN => parsed(&orders, |orders| be_node(orders, rest, run)),
         container::INIT => container::init(&orders),
         container::EXEC => container::exec(&orders),
-        facts::PROBE => facts::probe(&orders),
+        cgroup::PROBE => cgroup::probe(&orders),
         syncs::SYNCS => syncs::main(&orders, &rest),
         _ => return None,
     })
@@ -161,21 +137,6 @@ impl Drop for Scratch {
 #[must_use]
 pub fn list_stale() -> Vec<PathBuf> {
     run_directory::bases().iter().flat_map(|base| run_directory::stale(base)).collect()
-}
-
-/// The directory of this run, on disk; it is gone after the run.
-///
-/// # Panics
-/// Outside the node.
-#[must_use]
-pub fn run_directory() -> &'static Path {
-    #[expect(clippy::expect_used, reason = "only the node has sandboxes, and everything that asks has one")]
-    &NODE.get().expect("this is the node").orders.directory
-}
-
-/// Why processes have only a single user to run under, if so.
-pub(super) fn single_user() -> Option<&'static str> {
-    NODE.get().map(|node| node.orders.single_user.as_str()).filter(|reason| !reason.is_empty())
 }
 
 /// The number of the process that the user started, for `kill` in a terminal.
@@ -295,13 +256,6 @@ fn ending_signals() -> SigSet {
     set
 }
 
-/// Names this process in `ps` and `top`, where it would be "exe".
-pub(super) fn name_process(name: &std::ffi::CStr) {
-    if let Err(error) = nix::sys::prctl::set_name(name) {
-        tracing::debug!(%error, "the process keeps its name");
-    }
-}
-
 fn be_node(orders: Orders, arguments: Vec<OsString>, run: fn(Vec<OsString>) -> ExitCode) -> ExitCode {
     name_process(c"conform-node");
     let mut status = match status::open_inherited(orders.status, true, false) {
@@ -345,23 +299,4 @@ fn settle(orders: &Orders) -> Result<(), (Stage, &'static str, io::Error)> {
 #[cfg(feature = "kube")]
 pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
     start_of(Path::new(&format!("/proc/{pid}/stat")))
-}
-
-/// The start time in a `stat` file of `/proc`, in ticks since boot; a zombie has none.
-pub(in crate::targets) fn start_of(stat: &Path) -> io::Result<u64> {
-    let text = fs::read_to_string(stat)?;
-    // The program's name stands in parentheses and may hold anything.
-    let fields: Vec<_> = text.rsplit_once(')').map(|(_, rest)| rest.split_whitespace().collect()).unwrap_or_default();
-    match fields[..] {
-        ["Z" | "X", ..] => Err(io::Error::other("it has ended")),
-        _ => fields
-            .get(19)
-            .and_then(|ticks| ticks.parse().ok())
-            .ok_or_else(|| io::Error::other(format!("{} is not understood", stat.display()))),
-    }
-}
-
-/// A child's PID as the type that signals take.
-pub(super) fn pid_of(child: &Child) -> io::Result<Pid> {
-    i32::try_from(child.id()).map(Pid::from_raw).map_err(io::Error::other)
 }

@@ -1,13 +1,11 @@
 //! Memory control groups, one for each container, below one for the run; v1 and v2.
 
-use super::{
-    super::{node, run_directory::CGROUPS},
-    facts,
-};
+use super::super::{run_directory::CGROUPS, this_node};
 use std::{
     fs::{self, File},
     io::{self, Write},
     path::{Path, PathBuf},
+    process::{Command, ExitCode, Stdio},
     sync::OnceLock,
 };
 
@@ -36,7 +34,7 @@ pub(super) fn base() -> Result<&'static Cgroup, &'static str> {
 fn make_base() -> Result<Cgroup, String> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
     let own = fs::read_to_string("/proc/self/cgroup").map_err(|error| format!("/proc/self/cgroup: {error}"))?;
-    let name = node::run_directory().file_name().unwrap_or_default().to_string_lossy();
+    let name = this_node::run_directory().file_name().unwrap_or_default().to_string_lossy();
     let mut refused = Vec::new();
     for (mount, group, version) in hierarchies(&mounts, &own) {
         let mut at = Some(group.as_path());
@@ -56,7 +54,7 @@ fn make_base() -> Result<Cgroup, String> {
 fn try_base(path: &Path, version: CgroupVersion) -> Result<(), String> {
     // Written before it is made, so that the keeper finds it whenever this process ends.
     let record =
-        |text: &str| File::options().create(true).append(true).open(node::run_directory().join(CGROUPS))?.write_all(text.as_bytes());
+        |text: &str| File::options().create(true).append(true).open(this_node::run_directory().join(CGROUPS))?.write_all(text.as_bytes());
     record(&format!("{}\n", path.display())).map_err(|error| format!("writing it down: {error}"))?;
     fs::create_dir(path).map_err(|error| error.to_string())?;
     let tried = || -> Result<(), String> {
@@ -65,7 +63,7 @@ fn try_base(path: &Path, version: CgroupVersion) -> Result<(), String> {
         }
         let child = Cgroup { path: path.join("tried"), version };
         fs::create_dir(&child.path).map_err(|error| error.to_string())?;
-        let result = child.limit(64 << 20).map_err(|error| format!("setting a limit: {error}")).and_then(|()| facts::can_join(&child.path));
+        let result = child.limit(64 << 20).map_err(|error| format!("setting a limit: {error}")).and_then(|()| can_join(&child.path));
         fs::remove_dir(&child.path).map_err(|error| error.to_string())?;
         result
     };
@@ -144,6 +142,31 @@ impl Cgroup {
         let file = if self.version == CgroupVersion::V1 { "memory.oom_control" } else { "memory.events" };
         fs::read_to_string(self.path.join(file))
             .is_ok_and(|text| text.lines().any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0")))
+    }
+}
+
+/// The hidden argument of a process that only tries to join a control group.
+pub(in crate::targets::local) const PROBE: &str = "__probe";
+
+/// Whether a process of ours may join the control group.
+fn can_join(cgroup: &Path) -> Result<(), String> {
+    let output = Command::new("/proc/self/exe")
+        .arg(PROBE)
+        .arg(cgroup)
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| format!("starting a process to try: {error}"))?;
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
+}
+
+/// The process that tries.
+pub(in crate::targets::local) fn probe(cgroup: &str) -> ExitCode {
+    match fs::write(Path::new(cgroup).join("cgroup.procs"), "0") {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
     }
 }
 

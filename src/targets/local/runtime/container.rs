@@ -6,7 +6,7 @@ use super::{
     mounts,
     plan::{Joining, Plan},
     root,
-    running::StartError,
+    start_error::StartError,
 };
 use caps::{CapSet, Capability};
 use nix::{

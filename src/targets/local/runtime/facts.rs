@@ -1,17 +1,13 @@
 //! What this machine lets us do, found by trying once.
 
-use super::{super::node, cgroup};
+use super::{super::this_node, cgroup};
 use crate::base::host::{find_program, pods};
 use std::{
     fs,
     os::unix::fs::chown,
     path::{Path, PathBuf},
-    process::{Command, ExitCode, Stdio},
     sync::OnceLock,
 };
-
-/// The hidden argument of a process that only tries to join a control group.
-pub(in crate::targets::local) const PROBE: &str = "__probe";
 
 /// A kind of cgroup hierarchy. The program no longer uses this type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,37 +43,15 @@ pub(in crate::targets::local) fn trial() -> pods::Trial {
 }
 
 fn try_user() -> Result<(), String> {
-    if let Some(reason) = node::single_user() {
+    if let Some(reason) = this_node::single_user() {
         return Err(format!("this user can use only its own id here: {reason}"));
     }
-    let file = node::run_directory().join("tried-user");
+    let file = this_node::run_directory().join("tried-user");
     let tried = fs::write(&file, "").and_then(|()| chown(&file, Some(999), Some(1000)));
     let removed = fs::remove_file(&file);
     tried.and(removed).map_err(|error| {
         format!("a file cannot be given to user 999: {error}; run with --target docker, or as a user with a range in /etc/subuid")
     })
-}
-
-/// Whether a process of ours may join the control group.
-pub(super) fn can_join(cgroup: &Path) -> Result<(), String> {
-    let output = Command::new("/proc/self/exe")
-        .arg(PROBE)
-        .arg(cgroup)
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| format!("starting a process to try: {error}"))?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
-}
-
-/// The process that tries.
-pub(in crate::targets::local) fn probe(cgroup: &str) -> ExitCode {
-    match fs::write(Path::new(cgroup).join("cgroup.procs"), "0") {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
 }
 
 /// The program `nft`, which ordinary users often do not have in their PATH.

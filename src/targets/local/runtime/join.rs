@@ -1,11 +1,6 @@
 //! Running commands in a container that is there: its namespaces, user, rights and environment, as `kubectl exec`.
 
-use super::{
-    container,
-    plan::Joining,
-    processes,
-    running::{Running, StartError},
-};
+use super::{container, plan::Joining, processes, running::Running, start_error::StartError};
 use crate::targets::{Attached, ExecOutput};
 use nix::sched::{CloneFlags, setns};
 use std::{

@@ -2,7 +2,7 @@
 //!
 //! The seam to `control`: [`Network`] (one a cluster), [`Sandbox`] (one a pod), [`Running`] (one a container).
 
-mod cgroup;
+pub(super) mod cgroup;
 pub(super) mod container;
 pub(super) mod facts;
 mod join;
@@ -20,6 +20,7 @@ mod root;
 mod running;
 mod sandbox;
 mod services;
+mod start_error;
 pub mod storage;
 pub(super) mod syncs;
 
@@ -28,9 +29,10 @@ pub use join::ExecError;
 pub use network::Network;
 pub use policies::{Allowed, Block, Direction, Isolation, Peers, Ports};
 pub use processes::{FreezeError, ProcessInfo};
-pub use running::{Running, StartError};
+pub use running::Running;
 pub use sandbox::Sandbox;
 use serde::{Deserialize, Serialize};
+pub use start_error::StartError;
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf};
 
 /// What the packet filter does for Services.

@@ -1,16 +1,17 @@
 //! A container's main process: starting it, waiting for it, signals, freezing, and what is left of it.
 
 use super::{
-    super::{node, run_directory::remove_cgroup},
+    super::{run_directory::remove_cgroup, this_node},
     ContainerSpec, Exit, Mount,
     cgroup::Cgroup,
     container, log,
     namespace::Namespaces,
-    processes::{self, FreezeError, ProcessInfo},
+    processes,
+    processes::{FreezeError, ProcessInfo},
     root,
+    start_error::StartError,
 };
 use nix::sys::signal::Signal;
-use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
     os::{fd::OwnedFd, unix::process::ExitStatusExt},
@@ -32,41 +33,6 @@ use tokio::{
 
 /// How long the last output may take to be written after the container has ended.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
-
-/// Why a container was not started. The first three are the manifest's doing, as a kubelet says `RunContainerError`.
-#[derive(Debug, thiserror::Error, Serialize, Deserialize)]
-pub enum StartError {
-    /// There is no such program in the container; 127 in a shell.
-    #[error("{0}")]
-    NotFound(String),
-    /// The program may not be run by this user; 126 in a shell.
-    #[error("{0}")]
-    NotPermitted(String),
-    /// Something else in the specification cannot be had: a user that does not exist here, a file where a directory should be.
-    #[error("{0}")]
-    Impossible(String),
-    /// Our own work failed.
-    #[error("starting the container: {0}")]
-    Failed(String),
-}
-
-impl StartError {
-    /// The exit code of the process that should have become the command.
-    #[must_use]
-    pub fn code(&self) -> u8 {
-        match self {
-            Self::NotFound(_) => 127,
-            Self::NotPermitted(_) => 126,
-            Self::Impossible(_) | Self::Failed(_) => 128,
-        }
-    }
-}
-
-impl From<io::Error> for StartError {
-    fn from(error: io::Error) -> Self {
-        Self::Failed(error.to_string())
-    }
-}
 
 /// A container's main process; clones are the same one.
 #[derive(Clone, Debug)]
@@ -101,7 +67,7 @@ static STARTED: AtomicU64 = AtomicU64::new(1);
 /// Starts a container in a pod's namespaces.
 pub(super) async fn start(namespaces: &Namespaces, spec: ContainerSpec) -> Result<Running, StartError> {
     let id = format!("{}-{}", STARTED.fetch_add(1, Ordering::Relaxed), safe(&spec.name));
-    let directory = node::run_directory().join("containers").join(&id);
+    let directory = this_node::run_directory().join("containers").join(&id);
     let prepared = {
         let (directory, spec) = (directory.clone(), spec.clone());
         tokio::task::spawn_blocking(move || prepare(spec, &id, &directory)).await.map_err(io::Error::other)?
@@ -228,7 +194,7 @@ async fn clear(directory: &Path, cgroup: Option<&Cgroup>) -> io::Result<()> {
     if let Some(cgroup) = cgroup {
         remove_cgroup(cgroup.path()).await.map_err(io::Error::other)?;
     }
-    let trash = node::run_directory().join("trash");
+    let trash = this_node::run_directory().join("trash");
     tokio::fs::create_dir_all(&trash).await?;
     let Some(name) = directory.file_name() else { return Ok(()) };
     let doomed = trash.join(name);

@@ -3,8 +3,8 @@
 use super::{
     ContainerSpec, Network, Running, link,
     namespace::{Namespaces, set_sysctls},
-    network,
-    running::{self, StartError},
+    network, running,
+    start_error::StartError,
 };
 use crate::targets::TargetError;
 use std::{

@@ -1,6 +1,6 @@
 //! Directories of volumes, on the disk of the run directory; they outlive pods and go with the run.
 
-use super::super::node;
+use super::super::this_node;
 use crate::targets::{TargetError, Volume};
 use nix::{
     errno::Errno,
@@ -50,7 +50,7 @@ impl InMemory {
     /// The one that holds this path, if any does.
     pub(in crate::targets::local) fn around(path: &Path) -> Option<Self> {
         let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
-        let volumes = node::run_directory().join("volumes");
+        let volumes = this_node::run_directory().join("volumes");
         let mut above = path.ancestors().take_while(|above| above.starts_with(&volumes) && *above != volumes);
         above.find(|above| above.parent().is_some_and(|parent| device(parent) != device(above))).map(|top| Self(top.to_owned()))
     }
@@ -132,5 +132,5 @@ fn place(name: &str) -> io::Result<PathBuf> {
     if !plain {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is no name of a volume")));
     }
-    Ok(node::run_directory().join("volumes").join(name))
+    Ok(this_node::run_directory().join("volumes").join(name))
 }

@@ -5,7 +5,10 @@ mod config;
 mod tests;
 
 use super::{ContainerId, Roles, Server, ServicePort, around, clients, environment, mounted};
-use crate::manifest::{Container, Index, ObjectKey, Workload, object::json, redis::relevant};
+use crate::manifest::{
+    Container, Index, ObjectKey, Workload,
+    object::{index, json},
+};
 use config::{Kind, Purpose, Upstream};
 
 /// A container that forwards clients to Redis. It may be listed in [`Roles::clients`] as well.
@@ -102,6 +105,6 @@ fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Se
         let address = service.str_at("/spec/clusterIP");
         let port = ServicePort { key: service.key(), port: 0, headless: address == Some("None"), pointer: String::new(), tls: false };
         (address == Some(upstream.host.as_str()) || clients::leads_to(&upstream.host, &port, proxy.object.namespace()))
-            && relevant::leads_to(service, &workload)
+            && index::leads_to(service, &workload)
     })
 }

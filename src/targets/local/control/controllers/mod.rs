@@ -7,6 +7,7 @@ pub(super) mod disruption;
 mod endpoints;
 mod garbage;
 mod job;
+mod node_selector;
 mod nodes;
 mod replica_set;
 mod rollout;

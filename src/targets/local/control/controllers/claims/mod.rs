@@ -5,19 +5,23 @@ mod provision;
 
 use super::{
     super::{
-        admission, defaults, deletion,
-        events::{self, Level},
-        json::{self, key_of, list, text},
+        admission, defaults, deletion, events,
+        events::Level,
+        json,
+        json::{key_of, list, text},
         pods,
         store::{Refusal, Store},
     },
     Context,
-    scheduler::SELECTED_NODE,
+    node_selector::volume_is_for,
 };
 use crate::manifest::{Quantity, selector};
 pub(super) use classes::waits_for_consumer;
 use serde_json::{Value, json};
 use std::sync::Arc;
+
+/// The claim's annotation that names the node of its first consumer.
+pub(super) const SELECTED_NODE: &str = "/metadata/annotations/volume.kubernetes.io~1selected-node";
 
 const SOURCE: &str = "persistentvolume-controller";
 
@@ -121,7 +125,7 @@ fn available(context: &Context<'_>, claim: &Value, node: Option<&Value>) -> Opti
             && capacity(volume) >= wanted
             && list(claim, "/spec/accessModes").iter().all(|mode| modes.contains(mode))
             && (claim["spec"]["selector"].is_null() || selector::matches(&claim["spec"]["selector"], json::labels(volume)))
-            && node.is_none_or(|node| super::scheduler::volume_is_for(volume, node))
+            && node.is_none_or(|node| volume_is_for(volume, node))
     };
     let volumes = context.store.list("PersistentVolume", None);
     volumes.iter().filter(fits).min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume))).cloned()

@@ -10,11 +10,11 @@ use super::{
         pods, taint,
     },
     Context,
+    node_selector::node_matches,
 };
 use crate::manifest::selector;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
-pub(super) use storage::SELECTED as SELECTED_NODE;
 
 const SOURCE: &str = "default-scheduler";
 
@@ -117,22 +117,6 @@ pub(super) fn filter(pod: &Value, node: &Value) -> Option<String> {
         return Some("node(s) didn't match Pod's node affinity/selector".into());
     }
     None
-}
-
-/// Whether the volume may be used on the node.
-pub(super) fn volume_is_for(volume: &Value, node: &Value) -> bool {
-    volume.pointer("/spec/nodeAffinity/required").is_none_or(|required| node_matches(required, node))
-}
-
-/// Whether a node selector (`nodeSelectorTerms`) chooses the node.
-fn node_matches(selector: &Value, node: &Value) -> bool {
-    let fields = Map::from_iter([("metadata.name".to_owned(), node["metadata"]["name"].clone())]);
-    list(selector, "/nodeSelectorTerms").iter().any(|term| {
-        let (expressions, by_field) = (list(term, "/matchExpressions"), list(term, "/matchFields"));
-        (!expressions.is_empty() || !by_field.is_empty())
-            && expressions.iter().all(|expression| selector::meets(expression, labels(node)))
-            && by_field.iter().all(|expression| selector::meets(expression, &fields))
-    })
 }
 
 #[cfg(test)]

@@ -6,12 +6,11 @@ use super::super::{
         pods,
     },
     Context, claims,
+    claims::SELECTED_NODE,
+    node_selector::volume_is_for,
 };
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// The claim's annotation that names the node of its first consumer.
-pub(in super::super) const SELECTED: &str = "/metadata/annotations/volume.kubernetes.io~1selected-node";
 
 /// The pod's claims, or what stands in the way before any node is looked at.
 pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value>>, String> {
@@ -44,10 +43,10 @@ pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value)
     claims.iter().find_map(|claim| {
         if claim["status"]["phase"] == "Bound" {
             let volume = context.store.get(&key_of("PersistentVolume", "", text(claim, "/spec/volumeName")))?;
-            let fits = super::volume_is_for(&volume, node);
+            let fits = volume_is_for(&volume, node);
             return (!fits).then(|| "node(s) didn't match PersistentVolume's node affinity".into());
         }
-        let selected = text(claim, SELECTED);
+        let selected = text(claim, SELECTED_NODE);
         if !selected.is_empty() && selected != text(node, "/metadata/name") {
             return Some("node(s) didn't match PersistentVolume's node affinity".into());
         }
@@ -62,8 +61,8 @@ pub(super) fn reserve(context: &Context<'_>, pod: &Value, node: &str) -> bool {
     let mut all = true;
     for claim in claims.iter().filter(|claim| claim["status"]["phase"] != "Bound") {
         all = false;
-        if text(claim, SELECTED).is_empty() {
-            context.update(claim, |claim| json::set(claim, SELECTED, node.into()));
+        if text(claim, SELECTED_NODE).is_empty() {
+            context.update(claim, |claim| json::set(claim, SELECTED_NODE, node.into()));
         }
     }
     all
@@ -86,7 +85,7 @@ pub(super) fn promised(context: &Context<'_>, pod: &Value) -> Option<Promise> {
         .filter_map(|volume| pods::claim_name(pod, volume))
         .filter_map(|name| context.store.get(&key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), &name)))
         .collect();
-    let node = claims.iter().map(|claim| text(claim, SELECTED)).find(|node| !node.is_empty())?.to_owned();
+    let node = claims.iter().map(|claim| text(claim, SELECTED_NODE)).find(|node| !node.is_empty())?.to_owned();
     Some(Promise { node, is_kept: claims.iter().all(|claim| claim["status"]["phase"] == "Bound") })
 }
 

@@ -11,7 +11,7 @@ use super::{
         random,
     },
     backoff::Backoff,
-    pod::{Stop, Worker},
+    pod::{Role, Stop, Worker},
     start,
     status::{Container, Ended, State},
 };
@@ -21,17 +21,6 @@ use serde_json::Value;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-/// What a container is to its pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
-    /// Runs before the others, to its end.
-    Init,
-    /// Runs beside the others from before they start until after they ended.
-    Sidecar,
-    /// What the pod is for.
-    Main,
-}
 
 /// The shortest time that a container gets to end after SIGTERM, as the kubelet's `minimumGracePeriodInSeconds`.
 const LEAST_GRACE: Duration = Duration::from_secs(2);

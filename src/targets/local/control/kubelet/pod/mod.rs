@@ -7,14 +7,16 @@ use super::{
     super::{
         super::runtime::{Sandbox, storage},
         cluster::Cluster,
-        events::{self, Level},
-        json::{self, list, number, text},
+        events,
+        events::Level,
+        json,
+        json::{list, number, text},
         pods,
     },
-    container::Role,
-    security,
-    status::{self, Report},
-    volumes::{self, Volume},
+    security, status,
+    status::Report,
+    volumes,
+    volumes::Volume,
 };
 use crate::{
     base::wait::pause,
@@ -35,6 +37,17 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::watch, time::Instant};
+
+/// What a container is to its pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Runs before the others, to its end.
+    Init,
+    /// Runs beside the others from before they start until after they ended.
+    Sidecar,
+    /// What the pod is for.
+    Main,
+}
 
 /// When the pod's containers must have ended; `None` while it lives.
 pub(super) type Stop = watch::Receiver<Option<Instant>>;

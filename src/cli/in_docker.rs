@@ -1,8 +1,7 @@
 //! Docker: the same command once more in a container, with the files that it reads and writes.
 
-use super::super::{Arguments, Command, Problem, images::images as images_of, what::What};
+use super::{Arguments, Command, Problem, images::images as images_of, target::check_docker_host, what::What};
 use crate::{
-    base::{host, host::ThisHost},
     config_file,
     config_file::Config,
     manifest,
@@ -20,14 +19,9 @@ use std::{
 };
 use tokio::runtime::Builder;
 
-/// Fails if Docker's kernel cannot run pods.
-pub(super) fn check_host() -> anyhow::Result<()> {
-    Ok(host::require(&ThisHost::default(), &[&host::docker::USER_NAMESPACES])?)
-}
-
 /// Runs the command of this process in Docker.
-pub(in crate::cli) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
-    check_host()?;
+pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
+    check_docker_host()?;
     let (config, evidence, what) = (arguments.config()?, &what.evidence_root()?, &what.selection());
     let mut container_command =
         ContainerCommand { reads: reads(&config, arguments.config.as_deref(), what), ..ContainerCommand::default() };
