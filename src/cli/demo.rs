@@ -9,9 +9,9 @@ use super::{
 };
 use crate::{
     base::wait::{at_most, pause},
-    plan::built_in::BuiltIn,
     report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
     scenario::{case::Case, run::Keeping},
+    systems::BUILT_INS,
     targets::image::{WITHOUT, is_without_registries},
     verdicts::{Exit, ScenarioResult},
 };
@@ -38,7 +38,7 @@ const READING: u16 = 5;
 
 /// What `--tour` shows: system, guarantee and title. Of each guarantee the first scenario runs, preferably one with the tag.
 fn tour() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    BuiltIn::ALL.iter().flat_map(|system| system.tour.iter().map(|(id, title)| (system.name, *id, *title)))
+    BUILT_INS.systems().flat_map(|system| system.tour.iter().map(|(id, title)| (system.name, *id, *title)))
 }
 
 /// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who do not read YAML.

@@ -3,10 +3,7 @@
 use super::{Problem, session::Session};
 use crate::{
     config_file::Config,
-    plan::{
-        built_in,
-        spec::{Coverage, Markdown},
-    },
+    plan::spec::{Coverage, Markdown},
 };
 use clap::Args;
 use std::{
@@ -27,7 +24,7 @@ pub(super) type Documents = BTreeMap<String, Vec<Markdown>>;
 impl DocumentFlags {
     /// Reads the documents of the systems among `names`. The flag replaces those of the config file.
     pub(super) fn read(&self, config: &Config, names: &[String]) -> Result<Documents, Problem> {
-        let is_system = |name: &String| config.systems.own.contains_key(name) || built_in::find(name).is_some();
+        let is_system = |name: &String| config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
         let mut files = config.systems.documents.clone();
         if let Some(name) = files.keys().find(|name| !is_system(name)) {
             return Err(Problem::usage(format!("systems.{name} in the config file is not built in; add `features` and `manifests`")));

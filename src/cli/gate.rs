@@ -13,6 +13,7 @@ use crate::{
     compare::{gate, gate::Request},
     report::{CHANGE_FORMATS, Compared, Style, command_line},
     scenario::selection::{Choice, Selection},
+    systems::BUILT_INS,
     verdicts::{Ending, Exit},
 };
 use anyhow::Context as _;
@@ -98,6 +99,7 @@ impl Gate {
         let request = Request {
             what: self.selection(),
             config: arguments.config.clone(),
+            built_ins: BUILT_INS,
             events: &self.events,
             here,
             base: &self.base,

@@ -1,9 +1,10 @@
 //! The parts that this program plays under another name or a hidden first argument; it is their front door only.
 
 use crate::{
-    plan::{built_in, example_server},
+    plan::example_server,
     scenario::runbook::kubectl,
     survival::traffic::agent,
+    systems::BUILT_INS,
     targets::{image, local::node},
 };
 use std::process::ExitCode;
@@ -13,7 +14,7 @@ pub(super) fn played() -> Option<ExitCode> {
     agent::is_called()
         .then(agent::main)
         .or_else(|| kubectl::is_called().then(kubectl::main))
-        .or_else(|| example_server::played(built_in::servers()))
+        .or_else(|| example_server::played(BUILT_INS.servers()))
         .or_else(image::multicall)
         .or_else(|| node::dispatch(super::within))
 }

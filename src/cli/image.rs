@@ -2,6 +2,7 @@
 
 use super::{Arguments, Problem, output::print};
 use crate::{
+    systems::BUILT_INS,
     targets::image::{Programs, archive},
     verdicts::Exit,
 };
@@ -37,7 +38,7 @@ pub(super) struct Image {
 impl Image {
     /// Writes the archive, and says how it is loaded.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let programs = Programs::configured(&arguments.config()?.images);
+        let programs = Programs::new(BUILT_INS, &arguments.config()?.images);
         let image = programs
             .image(&self.reference)
             .map_err(|unsupported| Problem { exit: Exit::Undecided, error: anyhow::Error::from(unsupported) })?;

@@ -38,6 +38,7 @@ use crate::{
     config_file::Config,
     report::{ColorWhen, Style},
     scenario::problem::Problem,
+    systems::BUILT_INS,
     targets::local::node,
     verdicts::Exit,
 };
@@ -182,7 +183,8 @@ impl Arguments {
     }
 
     fn config(&self) -> Result<Config, Problem> {
-        Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })
+        let config = Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        Ok(Config { built_ins: BUILT_INS, ..config })
     }
 }
 

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     plan::{
-        built_in,
         built_in::{BuiltIn, GenericMutants},
         mutants,
     },
@@ -21,6 +20,7 @@ use crate::{
         selection::near,
     },
     survival::events::Needs,
+    systems::BUILT_INS,
     verdicts::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
 };
 use clap::{Args, ValueEnum};
@@ -73,7 +73,7 @@ impl Mutate {
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
         self.what.or_everything().selection().names(&arguments.config()?)?;
-        let known: Vec<&str> = built_in::mutants().map(|mutant| mutant.name).collect();
+        let known: Vec<&str> = BUILT_INS.mutants().map(|mutant| mutant.name).collect();
         for wanted in &self.mutants {
             if !known.contains(&wanted.as_str()) {
                 let near = near(wanted, known.iter().copied());
@@ -88,11 +88,11 @@ impl Mutate {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
         let mut what = self.what.or_everything();
-        what.applications = Some(BuiltIn::ALL.iter().filter_map(BuiltIn::worker).map(str::to_owned).collect());
+        what.applications = Some(BUILT_INS.systems().filter_map(BuiltIn::worker).map(str::to_owned).collect());
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
         let of_selection = session.remarks();
-        let mut trials = Trial::of(&session.subjects.all, |mutant| {
+        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
             self.what.selection().takes(mutant.guarantee)
                 && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
         });
@@ -101,7 +101,7 @@ impl Mutate {
             _ if trial.baseline[0].runs_applications() => has_example_worker(&trial.system),
             _ if has_example_worker(&trial.system) && self.what.selection().names_given().is_empty() => false,
             (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
-                let mut limited = BuiltIn::ALL.iter().filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
+                let mut limited = BUILT_INS.systems().filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
                 limited.all(|system| system.manifests() != trial.system) || !self.what.selection().names_given().is_empty()
             }
             // The mutants of failover and of uses fit only some manifests.
@@ -167,7 +167,7 @@ impl Mutate {
 }
 
 fn has_example_worker(manifests: &str) -> bool {
-    BuiltIn::ALL.iter().any(|system| system.worker().is_some() && system.generic_manifests() == manifests)
+    BUILT_INS.systems().any(|system| system.worker().is_some() && system.generic_manifests() == manifests)
 }
 
 /// Whether two cases try the same scenario of the same system.

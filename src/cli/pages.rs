@@ -6,6 +6,7 @@ mod support;
 use super::{Arguments, GLOBAL};
 use crate::{
     scenario::steps::{Phrase, phrases},
+    systems::BUILT_INS,
     verdicts::Exit,
 };
 use clap::{Arg, Command, CommandFactory as _};
@@ -128,7 +129,7 @@ fn tables(level: &str, mut phrases: Vec<Phrase>) -> String {
 
 #[test]
 fn the_page_of_steps_is_current() {
-    let (vocabulary, others): (Vec<_>, Vec<_>) = phrases().into_iter().partition(Phrase::is_of_vocabulary);
+    let (vocabulary, others): (Vec<_>, Vec<_>) = phrases(BUILT_INS).into_iter().partition(Phrase::is_of_vocabulary);
     let made = format!("<!-- Made from the functions in src/scenario/steps/ and src/systems/; {MADE}\n");
     let steps = "# Steps
 

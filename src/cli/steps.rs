@@ -4,6 +4,7 @@ use super::{Problem, output::print};
 use crate::{
     report::{Paint, Style},
     scenario::steps::{Phrase, phrases},
+    systems::BUILT_INS,
 };
 use clap::Args;
 use std::fmt::Write as _;
@@ -34,7 +35,7 @@ pub(super) struct Steps {
 
 impl Steps {
     pub(super) fn run(&self, style: &Style) -> Result<(), Problem> {
-        let found: Vec<Phrase> = phrases().into_iter().filter(|phrase| self.takes(phrase)).collect();
+        let found: Vec<Phrase> = phrases(BUILT_INS).into_iter().filter(|phrase| self.takes(phrase)).collect();
         if found.is_empty() {
             let words = self.words.join(" ");
             return Err(Problem::usage(format!("no step contains {words:?}; `redis-conformance steps` lists all steps")));

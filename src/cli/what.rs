@@ -4,15 +4,13 @@ use super::{charts::ChartFlags, output::print_error, target::Place};
 use crate::{
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
-    plan::{
-        built_in,
-        built_in::{BuiltIn, GenericMutants},
-    },
+    plan::built_in::{BuiltIn, GenericMutants},
     report::evidence::replacement_for,
     scenario::{
         case::OldManifests,
         selection::{Selection, home::is_checkout},
     },
+    systems::BUILT_INS,
     targets::image::cache,
 };
 use clap::Args;
@@ -91,8 +89,8 @@ impl What {
         if !self.names.is_empty() {
             return self.clone();
         }
-        let systems = built_in::names().map(ToOwned::to_owned);
-        let generic = BuiltIn::ALL.iter().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout());
+        let systems = BUILT_INS.names().map(ToOwned::to_owned);
+        let generic = BUILT_INS.systems().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout());
         let generic = generic.map(BuiltIn::generic_manifests);
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }
@@ -127,7 +125,7 @@ impl What {
         let paths = config.limits.keys().chain(config.systems.own.values().map(|system| &system.manifests));
         let paths: BTreeMap<PathBuf, &PathBuf> = paths.map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path)).collect();
         let outermost = paths.iter().filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
-        let is_system = |name: &str| config.systems.own.contains_key(name) || built_in::find(name).is_some();
+        let is_system = |name: &str| config.systems.own.contains_key(name) || BUILT_INS.find(name).is_some();
         let paths =
             outermost.map(|(_, path)| path.display().to_string()).map(|path| if is_system(&path) { format!("./{path}") } else { path });
         self.with_names(config.systems.own.keys().cloned().chain(paths).collect()).or_here(config)

@@ -3,6 +3,7 @@
 //! Each module here has a released name. It offers the public items of the module that has moved, and those that have left it.
 //! Four types keep their released shape here, and are converted to the engine's: the config, a scenario's result, changes and events.
 
+mod built_in;
 pub mod config;
 mod conversions;
 mod methods;
@@ -21,7 +22,8 @@ pub mod monitoring {
 /// Mutants and their trials.
 pub mod mutants {
     pub use crate::{
-        plan::{built_in::mutants as all, mutants::*},
+        compat::built_in::mutants as all,
+        plan::mutants::*,
         scenario::run::{NOTHING_TO_CHANGE, Trial},
     };
 }
@@ -29,8 +31,8 @@ pub mod mutants {
 /// The names under which this program is an example server.
 pub mod servers {
     use crate::{
-        plan::{built_in, example_server},
-        systems::{agentsmith, aikernel, mcp},
+        plan::example_server,
+        systems::{BUILT_INS, agentsmith, aikernel, mcp},
     };
     use std::process::ExitCode;
 
@@ -46,23 +48,20 @@ pub mod servers {
     /// Runs the server that the program was started as, if it was started as one.
     #[must_use]
     pub fn played() -> Option<ExitCode> {
-        example_server::played(built_in::servers())
+        example_server::played(BUILT_INS.servers())
     }
 }
 
 /// Features and their steps.
 pub mod spec {
-    use crate::plan::built_in::BuiltIn;
-    pub use crate::{
-        plan::spec::*,
-        scenario::steps::{Phrase, phrases},
-    };
+    use crate::systems::BUILT_INS;
+    pub use crate::{compat::built_in::phrases, plan::spec::*, scenario::steps::Phrase};
 
     /// The name of each built-in system, and the kustomization that its document applies.
     pub const BUILT_IN: &[(&str, &str)] = &{
-        let (mut all, mut index) = ([("", ""); BuiltIn::ALL.len()], 0);
+        let (mut all, mut index) = ([("", ""); BUILT_INS.0.len()], 0);
         while index < all.len() {
-            all[index] = (BuiltIn::ALL[index].name, BuiltIn::ALL[index].entry);
+            all[index] = (BUILT_INS.0[index].name, BUILT_INS.0[index].entry);
             index += 1;
         }
         all
@@ -106,7 +105,7 @@ pub mod runbook {
 
 /// Moved to `scenario::steps`.
 pub mod steps {
-    pub use crate::scenario::steps::*;
+    pub use crate::{compat::built_in::phrases, scenario::steps::*};
 }
 
 /// Moved to `base::time`.

@@ -11,6 +11,7 @@ use crate::{
         applications::{Applications, Usage},
         roles::Redis,
     },
+    plan::built_in::BuiltIns,
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
@@ -71,6 +72,9 @@ pub(crate) struct Config {
     /// No wait is shortened. The command line sets this.
     #[serde(skip)]
     pub(crate) real_time: bool,
+    /// The command line sets this.
+    #[serde(skip)]
+    pub(crate) built_ins: BuiltIns,
 }
 
 /// A finding that the user has dealt with.

@@ -1,4 +1,4 @@
-//! What the engine may know of a built-in system. `src/systems/` supplies the list, `BuiltIn::ALL`.
+//! What the engine may know of a built-in system. The command line passes it the list from `src/systems/`.
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Roles},
@@ -7,6 +7,7 @@ use crate::{
         mutants::{Mutant, generic},
     },
 };
+use std::fmt;
 
 /// A heading in the list of steps, and the steps, files or folders below it.
 pub(crate) type Topic = (&'static str, &'static [&'static str]);
@@ -99,36 +100,60 @@ impl BuiltIn {
     }
 }
 
-pub(crate) fn find(name: &str) -> Option<&'static BuiltIn> {
-    BuiltIn::ALL.iter().find(|system| system.name == name)
+/// The systems that come with the program.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct BuiltIns(pub(crate) &'static [BuiltIn]);
+
+impl BuiltIns {
+    pub(crate) fn systems(self) -> impl Iterator<Item = &'static BuiltIn> {
+        self.0.iter()
+    }
+
+    pub(crate) fn find(self, name: &str) -> Option<&'static BuiltIn> {
+        self.systems().find(|system| system.name == name)
+    }
+
+    pub(crate) fn names<'a>(self) -> impl Iterator<Item = &'a str> {
+        self.systems().map(|system| system.name)
+    }
+
+    pub(crate) fn servers(self) -> impl Iterator<Item = &'static ExampleServer> {
+        self.systems().flat_map(|system| system.servers)
+    }
+
+    pub(crate) fn client_metrics(self) -> impl Iterator<Item = &'static ClientMetrics> {
+        self.systems().filter_map(|system| system.client_metrics.as_ref())
+    }
+
+    /// The mutants of all systems, then those of the generic features.
+    pub(crate) fn mutants(self) -> impl Iterator<Item = &'static Mutant> {
+        self.systems().flat_map(|system| system.mutants).copied().flatten().chain(generic::MUTANTS)
+    }
 }
 
-pub(crate) fn names<'a>() -> impl Iterator<Item = &'a str> {
-    BuiltIn::ALL.iter().map(|system| system.name)
+impl fmt::Debug for BuiltIns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.names()).finish()
+    }
 }
 
-pub(crate) fn servers() -> impl Iterator<Item = &'static ExampleServer> {
-    BuiltIn::ALL.iter().flat_map(|system| system.servers)
+impl PartialEq for BuiltIns {
+    fn eq(&self, other: &Self) -> bool {
+        self.names().eq(other.names())
+    }
 }
 
-pub(crate) fn client_metrics() -> impl Iterator<Item = &'static ClientMetrics> {
-    BuiltIn::ALL.iter().filter_map(|system| system.client_metrics.as_ref())
-}
-
-/// The mutants of all systems, then those of the generic features.
-pub fn mutants() -> impl Iterator<Item = &'static Mutant> {
-    BuiltIn::ALL.iter().flat_map(|system| system.mutants).copied().flatten().chain(generic::MUTANTS)
-}
+impl Eq for BuiltIns {}
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::systems::BUILT_INS;
     use std::collections::BTreeSet;
 
     #[test]
     fn names_of_mutants_are_unique() {
         let mut seen = BTreeSet::new();
-        for mutant in mutants() {
+        for mutant in BUILT_INS.mutants() {
             assert!(seen.insert(mutant.name), "{} is used twice", mutant.name);
         }
     }

@@ -4,9 +4,7 @@ pub(crate) mod agentsmith;
 pub(crate) mod aikernel;
 pub(crate) mod mcp;
 
-use crate::plan::built_in::BuiltIn;
+use crate::plan::built_in::BuiltIns;
 
-impl BuiltIn {
-    /// In the order of reports and of the tour.
-    pub(crate) const ALL: &[Self] = &[mcp::SYSTEM, agentsmith::SYSTEM, aikernel::SYSTEM];
-}
+/// In the order of reports and of the tour.
+pub(crate) const BUILT_INS: BuiltIns = BuiltIns(&[mcp::SYSTEM, agentsmith::SYSTEM, aikernel::SYSTEM]);

@@ -10,12 +10,13 @@ use crate::{
         remedy::Os,
     },
     report::evidence::free_mebibytes,
+    systems::BUILT_INS,
     targets::{
         image::{Programs, cache, is_without_registries},
         image_store::Store,
     },
 };
-use std::{path::Path, thread::available_parallelism};
+use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 
 pub(super) fn rows(host: &dyn Host, arguments: &Arguments) -> Vec<Row> {
     let mut rows = Vec::new();
@@ -34,7 +35,7 @@ fn optional(name: &'static str, purpose: &'static str, status: Status) -> Row {
 }
 
 fn stand_ins(host: &dyn Host) -> [Row; 6] {
-    let programs = Programs::find();
+    let programs = Programs::new(BUILT_INS, &BTreeMap::new());
     let apt = |package: &str| format!("`sudo apt-get install {package}`");
     let redis = |oldest: Version, install: &str| {
         let remedy = format!("install it with {install}");

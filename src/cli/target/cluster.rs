@@ -44,7 +44,7 @@ pub(super) fn maker(place: &Place) -> Maker {
 
 impl Shared {
     pub(super) fn new(place: &Place, config: &Config, keep: bool) -> Self {
-        Self { place: place.clone(), keep, programs: Programs::configured(&config.images), state: OnceCell::new() }
+        Self { place: place.clone(), keep, programs: Programs::new(config.built_ins, &config.images), state: OnceCell::new() }
     }
 
     fn cluster(&self) -> Result<&Arc<Cluster>, TargetError> {

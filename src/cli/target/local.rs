@@ -36,7 +36,7 @@ pub(in crate::cli) fn with_registries(config: &Config, events: UnboundedSender<E
     let (registries, limit) = (config.registries.registries(), config.registries.cache_limit.as_u64());
     let listener = move |image: &str, progress| send(&events, Event::ImageComes { image: image.to_owned(), progress });
     let programs = image::cache()
-        .and_then(|cache| Programs::configured(&config.images).with_registries(&cache, registries, limit, Box::new(listener)));
+        .and_then(|cache| Programs::new(config.built_ins, &config.images).with_registries(&cache, registries, limit, Box::new(listener)));
     Ok(programs.map_err(|error| anyhow::Error::from(error).context("the folder for images cannot be used"))?)
 }
 
@@ -53,7 +53,7 @@ impl Local {
     /// When there is neither a registry nor a Redis on this machine.
     pub(super) fn new(config: &Config, events: UnboundedSender<Event>) -> Result<Self, Problem> {
         let programs = if is_without_registries() {
-            let programs = Programs::configured(&config.images);
+            let programs = Programs::new(config.built_ins, &config.images);
             programs.redis_servers().map_err(anyhow::Error::from)?;
             programs
         } else {

@@ -2,6 +2,7 @@
 
 use crate::{
     config_file::Config,
+    plan::built_in::BuiltIns,
     scenario::{
         problem::Problem,
         selection::{Choice, Selection},
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Request<'a> {
     pub(crate) what: Selection,
     pub(crate) config: Option<PathBuf>,
+    pub(crate) built_ins: BuiltIns,
     pub(crate) events: &'a [Choice],
     /// The user's current folder.
     pub(crate) here: &'a Path,
@@ -32,6 +34,7 @@ impl Request<'_> {
 
     /// The config file of the version in the current folder.
     pub(super) fn config(&self) -> Result<Config, Problem> {
-        Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })
+        let config = Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        Ok(Config { built_ins: self.built_ins, ..config })
     }
 }

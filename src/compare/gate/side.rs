@@ -10,7 +10,7 @@ use crate::{
         inventory::{Candidate, Kind, Survey},
         mentions_redis, neighbourhood, normal,
     },
-    plan::{built_in, spec::System},
+    plan::spec::System,
     scenario::{case::Subject, problem::Problem, runbook::Document, selection::Selection},
 };
 use std::{
@@ -45,7 +45,7 @@ impl<'a> Side<'a> {
         version.enter()?;
         let (config, what, given) = (asked.config()?, version.what(asked), asked.what.names_given());
         what.apply_values(&config);
-        let is_system = |name: &String| config.systems.own.contains_key(name) || built_in::find(name).is_some();
+        let is_system = |name: &String| config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
         let paths: Vec<PathBuf> = given.iter().filter(|name| !is_system(name)).map(PathBuf::from).collect();
         let survey = survey(version, &paths, given.is_empty()).map_err(anyhow::Error::from)?;
         let has_candidate =

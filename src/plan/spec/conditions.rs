@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn every_guarantee_keeps_a_scenario_on_any_tree() {
         let bare = tempfile::tempdir().expect("a folder");
-        for system in crate::plan::built_in::names() {
+        for system in crate::systems::BUILT_INS.names() {
             let with_runbook = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s").join(system).join("overlays/tls");
             for guarantee in [None, Some(bare.path()), Some(&with_runbook)].into_iter().flat_map(|tree| guarantees(system, tree)) {
                 assert!(!guarantee.scenarios.is_empty(), "{} has none", guarantee.id);

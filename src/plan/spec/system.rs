@@ -3,7 +3,7 @@
 use super::{Document, SpecError, conditions::Conditions};
 use crate::{
     manifest::kustomization_in,
-    plan::{built_in, built_in::BuiltIn},
+    plan::built_in::{BuiltIn, BuiltIns},
 };
 use std::path::{Path, PathBuf};
 
@@ -43,8 +43,8 @@ impl System {
     ///
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
-    pub fn find(name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
-        if let Some(BuiltIn { entry, .. }) = built_in::find(name) {
+    pub(crate) fn among(built_ins: BuiltIns, name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
+        if let Some(BuiltIn { entry, .. }) = built_ins.find(name) {
             let tree = manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf);
             // At the top of a repository, the template and the other overlays are not meant to be applied.
             let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| tree.join(folder).is_dir())
@@ -60,7 +60,7 @@ impl System {
         }
         let path = Path::new(name);
         if matches!(path.try_exists(), Ok(false)) && !name.contains('/') {
-            return Err(SystemError::Unknown { name: name.into(), known: built_in::names().map(Into::into).collect() });
+            return Err(SystemError::Unknown { name: name.into(), known: built_ins.names().map(Into::into).collect() });
         }
         let documents = Document::read_all(&home.join("features/generic"))?;
         Ok(Self { name: name.into(), documents, tree: path.into(), manifests: path.into() })

@@ -6,7 +6,7 @@ mod subject;
 
 use crate::{
     manifest::{Object, Roles},
-    plan::{built_in, built_in::BuiltIn, mutants::Mutant, spec::Scenario},
+    plan::{built_in::BuiltIn, mutants::Mutant, spec::Scenario},
     report::evidence::slug,
     survival::{events::Needs, run::unmet_need},
     targets::{Target, TargetError},
@@ -232,7 +232,7 @@ impl Case {
 
     /// The built-in system whose guarantee this is.
     pub(crate) fn built_in(&self) -> Option<&'static BuiltIn> {
-        built_in::find(&self.subject.system.name).filter(|system| self.guarantee.starts_with(system.id_prefix))
+        self.subject.config.built_ins.find(&self.subject.system.name).filter(|system| self.guarantee.starts_with(system.id_prefix))
     }
 
     /// What happens to Redis in the scenario, as its tags say.

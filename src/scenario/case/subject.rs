@@ -94,19 +94,7 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Nothing is rendered yet.
-    #[must_use]
-    pub fn new(system: System) -> Arc<Self> {
-        Self::supplied(system, Vec::new())
-    }
-
-    /// The same, with manifests that supply what the system's own do not contain.
-    #[must_use]
-    pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
-        Self::configured(system, with, None, Config::default(), None)
-    }
-
-    /// The same, with the user's config file.
+    /// Nothing is rendered yet. `with` supplies what the system's own manifests do not contain.
     pub(crate) fn configured(
         system: System,
         with: Vec<PathBuf>,

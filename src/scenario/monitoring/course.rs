@@ -1,7 +1,7 @@
 //! What Prometheus sees of a master, its replicas and the cache's client while one thing changes: the series that alerts are tested with.
 
 use super::{Sample, query::Labels};
-use crate::plan::built_in::client_metrics;
+use crate::plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
 /// Something with a threshold, in the words and the unit of features.
@@ -125,42 +125,40 @@ impl Course {
     pub const REST: Duration = Duration::from_secs(3600);
 
     /// A measure that has this value from the beginning.
-    #[must_use]
-    pub fn at(pods: &[Labels], measure: Measure, value: f64) -> Self {
+    pub(crate) fn constant(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
         let state = WELL.with(measure, value);
-        Self::of(pods, state, state)
+        Self::of(built_ins, pods, state, state)
     }
 
     /// All is well, then a measure has this value.
-    #[must_use]
-    pub fn to(pods: &[Labels], measure: Measure, value: f64) -> Self {
-        Self::of(pods, WELL, WELL.with(measure, value))
+    pub(crate) fn changing(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
+        Self::of(built_ins, pods, WELL, WELL.with(measure, value))
     }
 
     /// All is well, then there is trouble.
-    #[must_use]
-    pub fn into_trouble(pods: &[Labels], trouble: Trouble) -> Self {
-        Self::of(pods, WELL, State { trouble: Some(trouble), ..WELL })
+    pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], trouble: Trouble) -> Self {
+        Self::of(built_ins, pods, WELL, State { trouble: Some(trouble), ..WELL })
     }
 
     /// Each failure at its worst. An alert that fires in none of them probably cannot fire.
-    pub(crate) fn worst_cases(pods: &[Labels]) -> Vec<Self> {
+    pub(crate) fn worst_cases(built_ins: BuiltIns, pods: &[Labels]) -> Vec<Self> {
         let overloaded =
             State { memory: 1.1, latency: 60.0, connections: 1e5, rejections: 1e5, evictions: 1e6, lag: OFFSET, hits: 0.0, trouble: None };
         let idle = State { connections: 0.0, ..WELL };
         // With one replica, its loss is the loss of all.
         let groups = [pods, &pods[..pods.len().min(2)], &pods[..pods.len().min(1)]];
-        let troubles = groups.into_iter().flat_map(|pods| Trouble::ALL.map(|(_, trouble)| Self::into_trouble(pods, trouble)));
-        [overloaded, idle].into_iter().map(|state| Self::of(pods, WELL, state)).chain(troubles).collect()
+        let troubles = groups.into_iter().flat_map(|pods| Trouble::ALL.map(|(_, trouble)| Self::failing(built_ins, pods, trouble)));
+        [overloaded, idle].into_iter().map(|state| Self::of(built_ins, pods, WELL, state)).chain(troubles).collect()
     }
 
-    fn of(pods: &[Labels], before: State, after: State) -> Self {
-        let then: BTreeMap<String, Value> = after.shown(pods).into_iter().map(|(series, value)| (series.to_string(), value)).collect();
+    fn of(built_ins: BuiltIns, pods: &[Labels], before: State, after: State) -> Self {
+        let then: BTreeMap<String, Value> =
+            after.shown(built_ins, pods).into_iter().map(|(series, value)| (series.to_string(), value)).collect();
         let with_then = |(series, value): (Sample, Value)| {
             let then = then.get(&series.to_string()).copied();
             (series, value, then)
         };
-        Self { series: before.shown(pods).into_iter().map(with_then).collect() }
+        Self { series: before.shown(built_ins, pods).into_iter().map(with_then).collect() }
     }
 
     /// The series that do not go on as they began.
@@ -169,9 +167,9 @@ impl Course {
     }
 
     /// The same course for a client that reports its hit rate in percent.
-    pub(crate) fn with_hit_rate_in_percent(mut self) -> Self {
+    pub(crate) fn with_hit_rate_in_percent(mut self, built_ins: BuiltIns) -> Self {
         for (_, before, after) in
-            self.series.iter_mut().filter(|(series, ..)| client_metrics().any(|client| client.hit_rate == series.name()))
+            self.series.iter_mut().filter(|(series, ..)| built_ins.client_metrics().any(|client| client.hit_rate == series.name()))
         {
             for Is(value) | Grows(value) in std::iter::once(before).chain(after) {
                 *value *= 100.0;
@@ -221,7 +219,7 @@ impl State {
     }
 
     /// Every series, of the exporters first; the first pod is the master, and trouble comes to the last.
-    fn shown(&self, pods: &[Labels]) -> Vec<(Sample, Value)> {
+    fn shown(&self, built_ins: BuiltIns, pods: &[Labels]) -> Vec<(Sample, Value)> {
         const ASKED: f64 = 100.0;
         let mut shown = Vec::new();
         for (at, pod) in pods.iter().enumerate() {
@@ -241,7 +239,7 @@ impl State {
                 }
             }
         }
-        for client in client_metrics() {
+        for client in built_ins.client_metrics() {
             let labels = Labels::from([("job".to_owned(), client.job.to_owned())]);
             let values = [Is(self.hits), Grows(ASKED * self.hits), Grows(ASKED - ASKED * self.hits)];
             shown.extend(client.names().into_iter().map(|name| Sample::made(name, &[]).at(&labels)).zip(values));

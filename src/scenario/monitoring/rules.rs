@@ -4,7 +4,7 @@ use super::{Course, Sample, Selector};
 use crate::{
     manifest,
     manifest::{ManifestSet, Object, Place, json::list, pointer},
-    plan::built_in::client_metrics,
+    plan::built_in::BuiltIns,
 };
 use serde_json::{Value, json};
 
@@ -48,10 +48,10 @@ impl Rule {
     }
 
     /// Whether it takes the client's hit rate for a percentage. The document gives no unit.
-    pub(crate) fn expects_percent(&self) -> bool {
+    pub(crate) fn expects_percent(&self, built_ins: BuiltIns) -> bool {
         let Some((left, right)) = self.json["expr"].as_str().and_then(|query| query.split_once('<')) else { return false };
         let bound = right.split(['=', ' ', ')', '\n']).find(|word| !word.is_empty()).and_then(|word| word.parse::<f64>().ok());
-        client_metrics().any(|client| left.contains(client.hit_rate))
+        built_ins.client_metrics().any(|client| left.contains(client.hit_rate))
             && !left.contains("100")
             && !right.contains('/')
             && bound.is_some_and(|bound| bound > 1.0)
@@ -146,6 +146,6 @@ data:
     fn the_threshold_shows_the_unit_of_the_hit_rate(#[case] query: &str, #[case] percent: bool) {
         let mut set = ManifestSet::default();
         set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": [{ "alert": "A", "expr": query }] }] } }));
-        assert_eq!(Rule::all(&set).expect("rules")[0].expects_percent(), percent);
+        assert_eq!(Rule::all(&set).expect("rules")[0].expects_percent(crate::systems::BUILT_INS), percent);
     }
 }

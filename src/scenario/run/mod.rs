@@ -243,7 +243,10 @@ impl Runner {
                     functions.push((step, text, *function, context, fix));
                     continue;
                 }
-                Ok(None) => format!("this step is undefined; did you mean `{}`? `redis-conformance steps` lists all steps", nearest(step)),
+                Ok(None) => format!(
+                    "this step is undefined; did you mean `{}`? `redis-conformance steps` lists all steps",
+                    nearest(step, case.subject.config.built_ins)
+                ),
                 Err(ambiguous) => format!("this step is ambiguous: {ambiguous}"),
             };
             return (Outcome::Broken { step: text, message }, begun, None);

@@ -1,7 +1,7 @@
 //! Tries mutants: the baseline first, then each mutant on the scenarios that must notice it; the fate of each follows from the results alone.
 
 use crate::{
-    plan::{built_in, mutants::Mutant},
+    plan::{built_in::BuiltIns, mutants::Mutant},
     scenario::case::{Case, Subject},
     targets::Manner,
     verdicts::{
@@ -27,9 +27,9 @@ pub struct Trial {
 impl Trial {
     /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects has.
     #[must_use]
-    pub fn of(subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
+    pub(crate) fn among(built_ins: BuiltIns, subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
         let mut trials = Vec::new();
-        for mutant in built_in::mutants().filter(|mutant| selected(mutant)) {
+        for mutant in built_ins.mutants().filter(|mutant| selected(mutant)) {
             for subject in subjects {
                 let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
                     guarantee == mutant.guarantee && scenario.steps.iter().any(|step| step.value.contains(mutant.killer.step))

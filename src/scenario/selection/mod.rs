@@ -10,7 +10,6 @@ use crate::{
     config_file::Config,
     manifest,
     manifest::{STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
-    plan::{built_in, built_in::BuiltIn},
     scenario::{case::OldManifests, problem::Problem},
 };
 pub(crate) use charts::Charts;
@@ -207,7 +206,7 @@ impl Selection {
     /// # Errors
     /// A usage problem that names what there is and what may have been meant.
     pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
-        let known: Vec<&str> = config.systems.own.keys().map(String::as_str).chain(built_in::names()).collect();
+        let known: Vec<&str> = config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
         let names: Vec<String> = if self.names.is_empty() { config.systems.own.keys().cloned().collect() } else { self.names.clone() };
         if names.is_empty() {
             let known = known.join(", ");
@@ -231,7 +230,7 @@ impl Selection {
         }
         if let Some(manifests) = &self.manifests {
             let [name] = names.as_slice() else {
-                let example = BuiltIn::ALL[0].name;
+                let example = config.built_ins.names().next().unwrap_or("SYSTEM");
                 return Err(Problem::usage(format!("--manifests needs exactly one system, such as `verify {example} --manifests DIR`")));
             };
             if !known.contains(&name.as_str()) {

@@ -12,10 +12,7 @@ use crate::{
         guard::real,
         inventory::{Candidate, Deployment, Inventory, OnBuildError},
     },
-    plan::{
-        built_in,
-        spec::{Document, System, SystemError},
-    },
+    plan::spec::{Document, System, SystemError},
     scenario::{case::Subject, problem::Problem},
 };
 use std::{
@@ -46,7 +43,8 @@ impl Selection {
     /// # Errors
     /// A problem with a name, a feature or a folder.
     pub(crate) async fn subjects(&self, config: &Config, spare: &Path) -> Result<Subjects, Problem> {
-        let is_named = |(system, _): &Chosen| config.systems.own.contains_key(&system.name) || built_in::find(&system.name).is_some();
+        let is_named =
+            |(system, _): &Chosen| config.systems.own.contains_key(&system.name) || config.built_ins.find(&system.name).is_some();
         let (named, of_paths): (Vec<Chosen>, Vec<Chosen>) = self.systems(config, spare)?.into_iter().partition(is_named);
         let mut subjects = Subjects { all: named.into_iter().map(|system| self.subject(system, config)).collect(), ..Subjects::default() };
         for subject in subjects.all.iter().filter(|_| self.on_build_error == OnBuildError::RepairCopy) {
@@ -113,7 +111,7 @@ impl Selection {
     }
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<Chosen, Problem> {
-        let is_built_in = built_in::find(name).is_some();
+        let is_built_in = config.built_ins.find(name).is_some();
         if let Some(paths) = config.systems.own.get(name) {
             let manifests = self.manifests.clone().unwrap_or_else(|| paths.manifests.clone());
             let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features).map_err(anyhow::Error::from)?;
@@ -124,7 +122,7 @@ impl Selection {
             }));
             return Ok((System { name: name.into(), documents, tree: manifests.clone(), manifests }, remarks));
         }
-        let system = System::find(name, home, self.manifests.as_deref()).map_err(|error| match error {
+        let system = System::among(config.built_ins, name, home, self.manifests.as_deref()).map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
             other => Problem::from(anyhow::Error::from(other)),
         })?;

@@ -23,6 +23,6 @@ mod world;
 pub(crate) use advice::{Advice, fix_of_step};
 pub(crate) use failure::Circumstance;
 pub use failure::{Failure, Step, within_scenario};
-pub(crate) use phrase::nearest;
-pub use phrase::{Phrase, phrases};
+pub use phrase::Phrase;
+pub(crate) use phrase::{nearest, phrases};
 pub use world::World;

@@ -3,7 +3,7 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::{Place, roles},
-    plan::built_in::client_metrics,
+    plan::built_in::BuiltIns,
     scenario::{
         monitoring::{
             Course, Dashboard, Expected, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble, monitored,
@@ -82,7 +82,7 @@ impl Stage {
     /// Evaluates the alerts on simulated metrics. They must do what is expected.
     async fn alerts(&self, course: &Course, expected: Expected) -> Step {
         let rules = self.rules()?;
-        let Some(seen) = evaluate(&rules, course, expected).await? else { return Ok(()) };
+        let Some(seen) = evaluate(self.built_ins(), &rules, course, expected).await? else { return Ok(()) };
         let alerts = || rules.iter().filter(|rule| rule.is_alert);
         if matches!(expected, Expected::Silence(_)) {
             return Err(blame("an alert fires", &alerts().filter(|alert| has_fired(alert, &seen)).collect::<Vec<_>>()));
@@ -107,8 +107,9 @@ impl Stage {
 }
 
 /// Runs promtool. Returns the alerts that it saw if they are not as expected.
-async fn evaluate(rules: &[Rule], course: &Course, expected: Expected) -> Step<Option<String>> {
-    let course = &if rules.iter().any(Rule::expects_percent) { course.clone().with_hit_rate_in_percent() } else { course.clone() };
+async fn evaluate(built_ins: BuiltIns, rules: &[Rule], course: &Course, expected: Expected) -> Step<Option<String>> {
+    let expects_percent = rules.iter().any(|rule| rule.expects_percent(built_ins));
+    let course = &if expects_percent { course.clone().with_hit_rate_in_percent(built_ins) } else { course.clone() };
     match Promtool::find()?.test(rules, course, expected).await? {
         Ok(()) => Ok(None),
         Err(Otherwise::Seen(seen)) => Ok(Some(seen)),
@@ -226,8 +227,8 @@ async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
     all_are_shown(world, &asked).await
 }
 
-fn is_of_a_client(selector: &Selector) -> bool {
-    client_metrics().any(|client| selector.name().starts_with(client.prefix))
+fn is_of_a_client(built_ins: BuiltIns, selector: &Selector) -> bool {
+    built_ins.client_metrics().any(|client| selector.name().starts_with(client.prefix))
 }
 
 /// Each selector must find a series. It comes with the name and the location of the alert or panel that has it.
@@ -236,9 +237,10 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     if shown.iter().any(|sample| sample.name() == "redis_up" && sample.value < 1.0) {
         return Err(Failure::skipped("an exporter does not reach its Redis, so its series are unknown"));
     }
+    let built_ins = world.stage.built_ins();
     let is_of_others = |name: &str| OF_OTHERS.iter().any(|other| name == *other || other.ends_with('_') && name.starts_with(other));
     let (elsewhere, here): (Vec<_>, Vec<_>) =
-        asked.iter().partition(|(.., selector)| is_of_a_client(selector) || is_of_others(selector.name()));
+        asked.iter().partition(|(.., selector)| is_of_a_client(built_ins, selector) || is_of_others(selector.name()));
     if here.is_empty() {
         return Err(Failure::violated("nothing asks for any series of Redis").pointing_to(asked.first().map(|(_, place, _)| place.clone())));
     }
@@ -259,8 +261,10 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
 async fn the_client_is_scraped(world: &mut World) -> Step {
     let (set, rules) = (world.stage.set()?, world.stage.rules()?);
-    let reads_client =
-        |rule: &&Rule| rule.selectors.iter().any(|selector| client_metrics().any(|client| client.names().contains(&selector.name())));
+    let built_ins = world.stage.built_ins();
+    let reads_client = |rule: &&Rule| {
+        rule.selectors.iter().any(|selector| built_ins.client_metrics().any(|client| client.names().contains(&selector.name())))
+    };
     match rules.iter().find(reads_client) {
         Some(rule) if !scrapes_more_than(&set, &world.stage.exporters()?[0]) => Err(Failure::violated_at(
             rule.place.clone(),
@@ -274,17 +278,19 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
 /// Fix: Correct the `expr` of this alert, or remove it.
 #[then("each alert can fire")]
 async fn each_alert_can_fire(world: &mut World) -> Step {
-    let (rules, courses) = (world.stage.rules()?, Course::worst_cases(&world.stage.targets()?));
+    let built_ins = world.stage.built_ins();
+    let (rules, courses) = (world.stage.rules()?, Course::worst_cases(built_ins, &world.stage.targets()?));
     // Alerts for two levels of severity often share a name.
     let numbered: Vec<Rule> = rules.iter().enumerate().map(|(index, rule)| rule.with_alert_name(format!("alert{index}"))).collect();
-    let is_simulated = |selector: &Selector| is_of_a_client(selector) || courses[0].series().any(|series| series.name() == selector.name());
+    let is_simulated =
+        |selector: &Selector| is_of_a_client(built_ins, selector) || courses[0].series().any(|series| series.name() == selector.name());
     let mut silent: Vec<(&Rule, &Rule)> = rules.iter().zip(&numbered).collect();
     silent.retain(|(rule, _)| rule.is_alert && !rule.selectors.is_empty() && rule.selectors.iter().all(is_simulated));
     for course in &courses {
         if silent.is_empty() {
             break;
         }
-        let seen = evaluate(&numbered, course, Expected::Silence(Course::CHANGE + Course::REST)).await?.unwrap_or_default();
+        let seen = evaluate(built_ins, &numbered, course, Expected::Silence(Course::CHANGE + Course::REST)).await?.unwrap_or_default();
         silent.retain(|(_, numbered)| !has_fired(numbered, &seen));
     }
     if silent.is_empty() {
@@ -316,7 +322,7 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
     let measure: Measure = measure.parse().map_err(Failure::broken)?;
-    let course = Course::at(&world.stage.targets()?, measure, value.into());
+    let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measure, value.into());
     world.stage.alerts(&course, Expected::Silence(Course::CHANGE + Course::REST)).await
 }
 
@@ -325,7 +331,7 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step 
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
     let measure: Measure = measure.parse().map_err(Failure::broken)?;
-    let course = Course::to(&world.stage.targets()?, measure, value.into());
+    let course = Course::changing(world.stage.built_ins(), &world.stage.targets()?, measure, value.into());
     world.stage.alerts(&course, Expected::Alarm(Course::CHANGE + Duration::from_mins(within.into()))).await
 }
 
@@ -334,7 +340,7 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
     let trouble: Trouble = trouble.parse().map_err(Failure::broken)?;
-    let course = Course::into_trouble(&world.stage.targets()?, trouble);
+    let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, trouble);
     let due = Course::CHANGE + Duration::from_mins(after.into());
     world.stage.alerts(&course, Expected::Silence(due - Course::STEP)).await?;
     // Prometheus evaluates rules once a minute by default.

@@ -1,6 +1,7 @@
 //! Builds the image with this program when Docker lacks it.
 
 use super::{Image, NODE_IMAGE, Programs, archive};
+use crate::plan::built_in::BuiltIns;
 use anyhow::{Context as _, ensure};
 use std::{
     ffi::OsStr,
@@ -17,7 +18,8 @@ const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date d
 
 /// Gives Docker the image under this name, which keeps it. It serves as the node and as the client.
 pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
-    let of_this_machine = Programs::configured(&Default::default()).image(NODE_IMAGE).ok().filter(|_| cfg!(target_os = "linux"));
+    let of_this_machine =
+        Programs::new(BuiltIns::default(), &Default::default()).image(NODE_IMAGE).ok().filter(|_| cfg!(target_os = "linux"));
     let Some(mut image) = of_this_machine else {
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         ensure!(

@@ -19,7 +19,7 @@ pub(in crate::targets) mod skeleton;
 
 use crate::{
     manifest::ImageRef,
-    plan::{built_in, example_server::ExampleServer},
+    plan::{built_in::BuiltIns, example_server::ExampleServer},
     targets::{
         Capability, Unsupported,
         image_store::{Docker, Pull, Registries},
@@ -79,6 +79,7 @@ pub struct Image {
 #[derive(Clone, Debug)]
 pub struct Programs {
     own: PathBuf,
+    built_ins: BuiltIns,
     redis: Result<Vec<Redis>, String>,
     chosen: Vec<Chosen>,
     /// Where images come from; without it programs of this machine stand for them.
@@ -95,17 +96,12 @@ struct Chosen {
 }
 
 impl Programs {
-    /// Looks for Redis servers and their companions and asks for their versions; blocks for some milliseconds.
-    #[must_use]
-    pub fn find() -> Self {
+    /// Looks for Redis servers and their companions and asks for their versions; blocks for some milliseconds. What a config file names
+    /// in `images` goes first: image → program.
+    pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
         let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
-        Self { own, redis: Redis::find(), chosen: Vec::new(), source: None }
-    }
-
-    /// What is found here, and before it what a config file names: image → program.
-    #[must_use]
-    pub fn configured(images: &BTreeMap<String, PathBuf>) -> Self {
-        images.iter().fold(Self::find(), |programs, (image, program)| programs.with(image, program))
+        let found = Self { own, built_ins, redis: Redis::find(), chosen: Vec::new(), source: None };
+        images.iter().fold(found, |programs, (image, program)| programs.with(image, program))
     }
 
     /// Whether the `images` of a config file name a program for the image.
@@ -116,7 +112,7 @@ impl Programs {
     /// Nothing stands for anything.
     #[cfg(test)]
     pub(super) fn none() -> Self {
-        Self { own: PathBuf::new(), redis: Err("none".into()), chosen: Vec::new(), source: None }
+        Self { own: PathBuf::new(), built_ins: BuiltIns::default(), redis: Err("none".into()), chosen: Vec::new(), source: None }
     }
 
     /// Lets `program`, by its path or its name in PATH, stand for the images that `pattern` (`registry/name:tag`, with `*`) matches; it is
@@ -154,7 +150,7 @@ impl Programs {
         let reference = ImageRef::parse(image);
         if let Some(source) = &self.source
             && self.chosen_for(&reference).is_none()
-            && !is_ours(&reference)
+            && !self.is_ours(&reference)
         {
             source.fetch(image, policy).await;
         }
@@ -240,9 +236,22 @@ impl Programs {
 
     /// Whether the image has the name of one of our example servers, but another registry or tag. The example then runs only if the image
     /// cannot be had.
-    pub(in crate::targets) fn may_be_own_server(image: &str) -> bool {
+    pub(in crate::targets) fn may_be_own_server(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
-        fixture(reference::repository(&reference)).is_some() && !is_ours(&reference)
+        self.fixture(reference::repository(&reference)).is_some() && !self.is_ours(&reference)
+    }
+
+    /// Whether the image is this program, in whatever role; no registry has it.
+    fn is_ours(&self, image: &ImageRef) -> bool {
+        let repository = reference::repository(image);
+        let has_example_tag = image.registry == "docker.io" && image.tag.as_deref() == Some("1.0");
+        [CLIENT_IMAGE, NODE_IMAGE].contains(&repository)
+            || self.fixture(repository).is_some_and(|(server, _)| has_example_tag || server.replaces_any_tag)
+    }
+
+    /// The example server that stands in for an image, and its arguments.
+    fn fixture(&self, repository: &str) -> Option<(&'static ExampleServer, Vec<String>)> {
+        self.built_ins.servers().find_map(|server| Some((server, server.arguments_for(repository)?)))
     }
 
     /// What stands for the image.
@@ -253,7 +262,7 @@ impl Programs {
         match self.source.as_ref().and_then(|source| source.found(image)) {
             None => self.stand_in(image),
             Some(Ok(pulled)) => Ok(pulled),
-            Some(Err(missing)) if missing.is_docker_error || !(missing.unasked || Self::may_be_own_server(image)) => {
+            Some(Err(missing)) if missing.is_docker_error || !(missing.unasked || self.may_be_own_server(image)) => {
                 Err(lacking(image, missing.reason))
             }
             Some(Err(missing)) => self.stand_in(image).map_err(|none| lacking(image, format!("{}; {}", missing.reason, none.reason))),
@@ -289,7 +298,7 @@ impl Programs {
         if shell::is_shell(&reference) {
             return Ok(shell::shell(&reference));
         }
-        if let Some((server, arguments)) = fixture(reference::repository(&reference)) {
+        if let Some((server, arguments)) = self.fixture(reference::repository(&reference)) {
             return Ok(Image { fixture: Some(server.name), ..named(server.program, &self.own, arguments) });
         }
         let reason =
@@ -298,22 +307,9 @@ impl Programs {
     }
 }
 
-/// Whether the image is this program, in whatever role; no registry has it.
-fn is_ours(image: &ImageRef) -> bool {
-    let repository = reference::repository(image);
-    let has_example_tag = image.registry == "docker.io" && image.tag.as_deref() == Some("1.0");
-    [CLIENT_IMAGE, NODE_IMAGE].contains(&repository)
-        || fixture(repository).is_some_and(|(server, _)| has_example_tag || server.replaces_any_tag)
-}
-
 /// Nothing here stands for an image; the reason comes with the remedy.
 fn lacking(image: &str, reason: String) -> Unsupported {
     Unsupported { capability: Capability::Program(image.to_owned()), reason }
-}
-
-/// The example server that stands in for an image, and its arguments.
-fn fixture(repository: &str) -> Option<(&'static ExampleServer, Vec<String>)> {
-    built_in::servers().find_map(|server| Some((server, server.arguments_for(repository)?)))
 }
 
 fn base() -> Image {
@@ -389,11 +385,12 @@ pub(crate) fn is_without_registries() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::systems::BUILT_INS;
     use rstest::rstest;
 
     fn programs() -> Programs {
         let redis = Redis { server: "/usr/bin/redis-server".into(), version: "7.0.15".into(), others: BTreeMap::new() };
-        Programs { own: "/opt/x/redis-conformance".into(), redis: Ok(vec![redis]), chosen: Vec::new(), source: None }
+        Programs { own: "/opt/x/redis-conformance".into(), built_ins: BUILT_INS, redis: Ok(vec![redis]), chosen: Vec::new(), source: None }
     }
 
     #[rstest]
@@ -431,7 +428,7 @@ mod tests {
     #[case("mcp-postgres-server:2.3", true)]
     #[case("registry.example/mcp-postgres-server:1.0", true)]
     fn an_image_that_only_shares_the_name_of_an_example_is_looked_for_first(#[case] image: &str, #[case] expected: bool) {
-        assert_eq!((Programs::may_be_own_server(image), is_ours(&ImageRef::parse(image))), (expected, !expected));
+        assert_eq!((programs().may_be_own_server(image), programs().is_ours(&ImageRef::parse(image))), (expected, !expected));
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl Cluster {
         let stand_in = self.programs.image(image).ok().filter(|_| !Programs::is_published(image));
         let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
         let failed = |error| broken(format!("bringing image {image} to the cluster"), error);
-        if fixture.is_some() && Programs::may_be_own_server(image) && self.source.bring(image, None).await.map_err(failed)?.is_ok() {
+        if fixture.is_some() && self.programs.may_be_own_server(image) && self.source.bring(image, None).await.map_err(failed)?.is_ok() {
             return Ok(Ok(None));
         }
         if let Some(server) = fixture.filter(|_| !cfg!(target_os = "linux")) {

@@ -40,10 +40,58 @@ fn each_folder_is_in_the_register_and_has_features_and_manifests() {
 }
 
 #[test]
-fn only_the_released_paths_import_a_system() {
+fn only_the_command_line_and_the_released_paths_import_a_system() {
     let graph = imports("src");
     let importers = |module: &str| graph.keys().filter(|other| graph[*other].contains(module)).collect::<Vec<_>>();
-    assert_eq!(importers("systems"), ["compat"], "ask src/plan/built_in.rs instead");
+    assert_eq!(importers("systems"), ["cli", "compat"], "take the list as a `BuiltIns` instead");
+}
+
+/// The type of an `impl` line without a trait.
+fn inherent_type(line: &str) -> Option<&str> {
+    let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
+    let rest = if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
+    rest.split(['<', ' ']).next()?.rsplit("::").next()
+}
+
+/// The engine could use such an item without importing `systems`. A system may add methods that only it can see, as to `World`.
+#[test]
+fn no_system_offers_an_item_on_a_type_of_the_engine() {
+    let mut strays = Vec::new();
+    let texts: Vec<_> = sources("src/systems").into_iter().map(|path| (read(&path), path)).collect();
+    let declared = texts.iter().flat_map(|(text, _)| code(text)).filter_map(|(_, line)| {
+        let (_, rest) = line.split_once("struct ").or_else(|| line.split_once("enum "))?;
+        rest.split(|letter: char| !letter.is_alphanumeric()).next()
+    });
+    let own: BTreeSet<&str> = declared.collect();
+    for (text, path) in &texts {
+        let mut is_foreign = false;
+        for (number, line) in code(text) {
+            is_foreign = inherent_type(line).map_or(is_foreign && line != "}", |name| !own.contains(name));
+            let Some(visibility) = line.strip_prefix("    pub").filter(|_| is_foreign) else { continue };
+            let is_for_parent = visibility.starts_with("(super)") && !path.ends_with("systems/mod.rs");
+            if !is_for_parent && !visibility.starts_with("(in crate::systems") {
+                strays.push(format!("{}:{number}", path.display()));
+            }
+        }
+    }
+    assert!(strays.is_empty(), "make it visible only within the system:\n{}", strays.join("\n"));
+}
+
+/// They are called without an import of `compat`.
+#[test]
+fn the_engine_calls_no_released_method_that_knows_the_systems() {
+    let (text, mut owner, mut calls) = (read("src/compat/built_in.rs"), "", Vec::new());
+    for line in text.lines() {
+        owner = inherent_type(line).unwrap_or(owner);
+        let method = line.strip_prefix("    pub fn ").and_then(|rest| rest.split('(').next());
+        calls.extend(method.map(|method| format!("{owner}::{method}(")));
+    }
+    assert!(calls.contains(&"System::find(".to_owned()), "the methods were not read: {calls:?}");
+    for path in sources("src").iter().filter(|path| !path.starts_with("src/compat") && !path.ends_with("tests.rs")) {
+        for (number, line) in code(&read(path)) {
+            assert!(!calls.iter().any(|call| has_word(line, call)), "{}:{number}: call the method that takes a `BuiltIns`", path.display());
+        }
+    }
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn rule_for_scrapers<'rule>(rules: &'rule [(Place, &Value)], port: u16, known: &
 #[then("only the workloads that use Redis reach it")]
 async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     let (set, redis) = (world.stage.set()?, world.stage.redis()?);
-    let (port, clients) = (redis.role.server.entrance().0, client_workloads(&set, &redis)?);
+    let (port, clients) = (redis.role.server.entrance().0, client_workloads(&set, &redis, world.stage.built_ins())?);
     let allowed = clients.iter().map(|workload| Connection { from: Peer::of(workload), port, allowed: true });
     world.try_connections(allowed.chain(strangers(&redis, port)).collect()).await
 }

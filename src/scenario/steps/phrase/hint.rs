@@ -1,7 +1,7 @@
 //! Finds the step that a mistyped one was meant to be.
 
 use super::phrases;
-use crate::scenario::steps::words::PARAMETERS;
+use crate::{plan::built_in::BuiltIns, scenario::steps::words::PARAMETERS};
 use cucumber::gherkin::Step;
 
 /// A step's text with its quoted texts and its numbers emptied.
@@ -25,10 +25,10 @@ fn spellings(expression: &str) -> Vec<String> {
 }
 
 /// The nearest step with its keyword: `When the master is killed`.
-pub(crate) fn nearest(step: &Step) -> String {
+pub(crate) fn nearest(step: &Step, built_ins: BuiltIns) -> String {
     let (written, keyword) = (shape(&step.value), format!("{:?}", step.ty));
     let candidates =
-        phrases().into_iter().flat_map(|phrase| spellings(&phrase.expression).into_iter().map(move |text| (phrase.keyword, text)));
+        phrases(built_ins).into_iter().flat_map(|phrase| spellings(&phrase.expression).into_iter().map(move |text| (phrase.keyword, text)));
     let distance = |(its_keyword, text): &(&str, String)| {
         let example = text.replace("{string}", "\"\"").replace("{int}", "1").replace("{duration}", "1 seconds");
         (strsim::osa_distance(&written, &shape(&example)), *its_keyword != keyword)
@@ -39,6 +39,7 @@ pub(crate) fn nearest(step: &Step) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::systems::BUILT_INS;
     use cucumber::gherkin::StepType::{self, Given, Then, When};
 
     #[rstest::rstest]
@@ -48,6 +49,6 @@ mod tests {
     #[case(Then, "there is no findings \"a-very-long-name-of-a-rule\"", "Then there is no finding {string}")]
     #[case::under_another_keyword(Given, "Redis is killed", "When Redis is killed")]
     fn a_mistyped_step_gets_the_nearest_one(#[case] ty: StepType, #[case] text: &str, #[case] expected: &str) {
-        assert_eq!(nearest(&Step::builder().keyword(String::new()).ty(ty).value(text.into()).build()), expected);
+        assert_eq!(nearest(&Step::builder().keyword(String::new()).ty(ty).value(text.into()).build(), BUILT_INS), expected);
     }
 }

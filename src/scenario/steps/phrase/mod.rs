@@ -5,6 +5,7 @@ mod topics;
 
 use crate::{
     manifest::Place,
+    plan::built_in::BuiltIns,
     scenario::steps::{Failure, Step, World, words::PARAMETERS},
     verdicts::finding::Fix,
 };
@@ -40,31 +41,34 @@ pub struct Phrase {
 impl Phrase {
     /// Whether it is one of the steps that the manual teaches.
     pub(crate) fn is_of_vocabulary(&self) -> bool {
-        topics::all().take(topics::VOCABULARY).any(|(title, _)| title == self.topic)
+        topics::all(BuiltIns::default()).take(topics::VOCABULARY).any(|(title, _)| title == self.topic)
     }
 }
 
 /// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
-#[must_use]
-pub fn phrases() -> Vec<Phrase> {
-    let mut all: Vec<_> = of::<<World as WorldInventory>::Given>("Given", 0)
-        .chain(of::<<World as WorldInventory>::When>("When", 1))
-        .chain(of::<<World as WorldInventory>::Then>("Then", 2))
+pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
+    let mut all: Vec<_> = of::<<World as WorldInventory>::Given>(built_ins, "Given", 0)
+        .chain(of::<<World as WorldInventory>::When>(built_ins, "When", 1))
+        .chain(of::<<World as WorldInventory>::Then>(built_ins, "Then", 2))
         .collect();
     all.sort_by_cached_key(|(order, phrase)| (*order, phrase.place.clone()));
     all.into_iter().map(|(_, phrase)| phrase).collect()
 }
 
 /// The phrases with one keyword, and for each the order of its topic, its keyword and its part of the topic.
-fn of<S: StepConstructor<World> + Collect>(keyword: &'static str, order: usize) -> impl Iterator<Item = ([usize; 3], Phrase)> {
+fn of<S: StepConstructor<World> + Collect>(
+    built_ins: BuiltIns,
+    keyword: &'static str,
+    order: usize,
+) -> impl Iterator<Item = ([usize; 3], Phrase)> {
     inventory::iter::<S>.into_iter().map(move |step| {
         let (location, regex, _) = step.inner();
         let expression = readable(regex().as_str());
         let place =
             Place { file: Arc::new(PathBuf::from(location.path)), line: u64::from(location.line), column: u64::from(location.column) };
         let explanation = split(doc_comment(location)).0;
-        let (topic, part) = topics::position(&expression, &place.file);
-        let title = topics::all().nth(topic).map_or("", |(title, _)| title);
+        let (topic, part) = topics::position(built_ins, &expression, &place.file);
+        let title = topics::all(built_ins).nth(topic).map_or("", |(title, _)| title);
         ([topic, order, part], Phrase { keyword, expression, explanation, topic: title, place })
     })
 }
@@ -112,10 +116,11 @@ pub(super) fn split(comment: &str) -> (&str, Option<Fix>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::systems::BUILT_INS;
 
     #[test]
     fn no_phrase_shows_a_pattern() {
-        let all = phrases();
+        let all = phrases(BUILT_INS);
         assert!(!all.is_empty());
         for phrase in all {
             assert!(!phrase.expression.contains(['\\', '[', '?', '*']), "{} at {}", phrase.expression, phrase.place);
@@ -124,7 +129,7 @@ mod tests {
 
     #[test]
     fn every_phrase_has_a_topic_and_is_explained_in_one_line() {
-        for Phrase { expression, explanation, topic, place, .. } in phrases() {
+        for Phrase { expression, explanation, topic, place, .. } in phrases(BUILT_INS) {
             assert!(!topic.is_empty(), "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics of its system");
             assert!(explanation.ends_with('.'), "{place}: say in a sentence above the function what {expression:?} does");
             assert!(explanation.chars().count() <= 140, "{place}: explain {expression:?} in one line");

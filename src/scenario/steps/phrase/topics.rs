@@ -1,6 +1,6 @@
 //! What phrases are about, in the order in which the author of a feature needs them.
 
-use crate::plan::built_in::{BuiltIn, Topic};
+use crate::plan::built_in::{BuiltIns, Topic};
 use std::path::Path;
 
 /// Titles, and what belongs to each: a phrase, or a file or folder in a folder `steps`. A phrase that is named does not follow its file.
@@ -98,9 +98,9 @@ static GENERAL: &[Topic] = &[
 ];
 
 /// The general topics, those of the built-in systems, and the aliases.
-pub(super) fn all() -> impl Iterator<Item = Topic> {
+pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
     const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
-    GENERAL.iter().chain(BuiltIn::ALL.iter().flat_map(|system| system.topics)).copied().chain([ALIASES])
+    GENERAL.iter().chain(built_ins.systems().flat_map(|system| system.topics)).copied().chain([ALIASES])
 }
 
 /// The first topics are the vocabulary.
@@ -108,12 +108,13 @@ pub(super) fn all() -> impl Iterator<Item = Topic> {
 pub(super) const VOCABULARY: usize = 6;
 
 /// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics where it has none.
-pub(super) fn position(expression: &str, file: &Path) -> (usize, usize) {
+pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> (usize, usize) {
     let file = file.to_string_lossy();
     let names = ["/steps/", "/systems/"].map(|folder| file.rsplit_once(folder).map_or("", |(_, name)| name));
-    let parts = || all().enumerate().flat_map(|(topic, (_, parts))| parts.iter().enumerate().map(move |(at, part)| (topic, at, *part)));
+    let parts =
+        || all(built_ins).enumerate().flat_map(|(topic, (_, parts))| parts.iter().enumerate().map(move |(at, part)| (topic, at, *part)));
     let named = parts().find(|(.., part)| *part == expression);
     named
         .or_else(|| parts().find(|(.., part)| names.iter().any(|name| name.starts_with(part))))
-        .map_or((all().count(), 0), |(topic, at, _)| (topic, at))
+        .map_or((all(built_ins).count(), 0), |(topic, at, _)| (topic, at))
 }

@@ -2,7 +2,6 @@
 
 use crate::{
     manifest::{Object, ObjectKey, Place},
-    plan::built_in::BuiltIn,
     scenario::steps::{
         Failure, Step,
         stage::{Stage, exporters, obstacles::needed},
@@ -110,7 +109,8 @@ impl Stage {
         let mut objects = objects.to_vec();
         if let Some(set) = self.set.as_ref().filter(|_| !self.names_an_application()) {
             let roles = self.roles()?;
-            let stopped: BTreeSet<ObjectKey> = BuiltIn::ALL.iter().flat_map(|system| (system.started_on_demand)(set, &roles)).collect();
+            let stopped: BTreeSet<ObjectKey> =
+                self.built_ins().systems().flat_map(|system| (system.started_on_demand)(set, &roles)).collect();
             for object in objects.iter_mut().filter(|object| stopped.contains(&object.key())) {
                 object.json["spec"]["replicas"] = json!(0);
             }

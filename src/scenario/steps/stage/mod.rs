@@ -23,6 +23,7 @@ use crate::{
         applications::{Applications, Usage, Use},
         roles::Redis,
     },
+    plan::built_in::BuiltIns,
     report::evidence::{Evidence, Recorded, diagnose},
     scenario::{
         case::{Case, Places},
@@ -237,5 +238,9 @@ impl Stage {
             return Err(Failure::broken(format!("{} exits {} in {container}: {stdout} {}", command.join(" "), output.code, stderr.trim())));
         }
         Ok(stdout)
+    }
+
+    pub(in crate::scenario::steps) fn built_ins(&self) -> BuiltIns {
+        self.case.subject.config.built_ins
     }
 }

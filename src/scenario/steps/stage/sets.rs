@@ -79,7 +79,7 @@ impl Stage {
             }
             Variant::Derived => {
                 let set = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-                let derived = crate::scenario::steps::stage::variants::derive(name, set.as_ref())?;
+                let derived = crate::scenario::steps::stage::variants::derive(name, set.as_ref(), self.built_ins())?;
                 self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
                 self.runs_derived(name);
                 Ok(Arc::new(derived))

@@ -3,7 +3,7 @@
 use super::edit::{Program, add_options, field, put, set_variable};
 use crate::{
     manifest::{ManifestSet, Object, Roles, Workload, json, roles::ContainerId},
-    plan::built_in::BuiltIn,
+    plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, Step,
         stage::{services::ports_of, workload::Redis},
@@ -19,29 +19,33 @@ pub(in crate::scenario::steps) const TLS_SECRET: &str = "redis-tls";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
 
 /// The containers that are configured for Redis, and the document's servers, which find it by default.
-fn clients(set: &ManifestSet) -> Vec<ContainerId> {
+fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     let roles = Roles::of(set);
-    let is_known = |port| BuiltIn::ALL.iter().any(|system| system.client_ports.contains(&port));
+    let is_known = |port| built_ins.systems().any(|system| system.client_ports.contains(&port));
     let is_server = |id: &ContainerId| ports_of(set, &id.workload).is_some_and(|(_, port)| is_known(port));
     roles.clients.into_iter().map(|client| client.id).chain(roles.others.into_iter().filter(is_server)).collect()
 }
 
 /// The long-running workloads of these containers, other than Redis itself.
-pub(in crate::scenario::steps) fn client_workloads<'set>(set: &'set ManifestSet, redis: &Redis) -> Step<Vec<Workload<'set>>> {
-    let mut clients = clients(set);
+pub(in crate::scenario::steps) fn client_workloads<'set>(
+    set: &'set ManifestSet,
+    redis: &Redis,
+    built_ins: BuiltIns,
+) -> Step<Vec<Workload<'set>>> {
+    let mut clients = clients(set, built_ins);
     clients.retain(|id| id.workload != redis.workload);
     let found: Vec<_> =
         set.workloads().filter(|workload| workload.lasts() && clients.iter().any(|id| id.workload == workload.object.key())).collect();
     if found.is_empty() { Err(Failure::absent("no workload connects to this Redis")) } else { Ok(found) }
 }
 
-pub(super) fn require_password(set: &mut ManifestSet) -> Step {
+pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
     let redis = Redis::in_set(set, None)?.role;
     if redis.password.is_some_and(|password| password.value.is_some()) {
         return Ok(());
     }
     let exporters = Roles::of(set).exporters.into_iter().map(|exporter| exporter.id);
-    for id in clients(set).into_iter().chain(exporters).chain([redis.server.id.clone()]) {
+    for id in clients(set, built_ins).into_iter().chain(exporters).chain([redis.server.id.clone()]) {
         set_variable(set, &id, "REDIS_PASSWORD", PASSWORD)?;
         // For probes, and for init containers that wait for Redis.
         set_variable(set, &id, "REDISCLI_AUTH", PASSWORD)?;
@@ -50,7 +54,7 @@ pub(super) fn require_password(set: &mut ManifestSet) -> Step {
 }
 
 /// Policies add up, so a tree that already has one for Redis is tested with its own.
-pub(super) fn restrict_network(set: &mut ManifestSet) -> Step {
+pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
     let redis = Redis::in_set(set, None)?;
     let is_for_egress = |policy: &Object| json::list(&policy.json, "/spec/policyTypes") == ["Egress"];
     if !redis.role.policies.iter().filter_map(|key| set.get(key)).all(is_for_egress) {
@@ -63,7 +67,7 @@ pub(super) fn restrict_network(set: &mut ManifestSet) -> Step {
         }
         peer
     };
-    let peers: Vec<Value> = client_workloads(set, &redis)?.iter().map(peer).collect();
+    let peers: Vec<Value> = client_workloads(set, &redis, built_ins)?.iter().map(peer).collect();
     let labels = field(set, &redis.role.server.id, &redis.template)?["metadata"]["labels"].clone();
     set.add(json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",

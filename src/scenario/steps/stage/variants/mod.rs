@@ -6,6 +6,7 @@ pub(crate) mod edit;
 
 use crate::{
     manifest::{ManifestSet, Roles, json, roles::Volume},
+    plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
@@ -15,27 +16,29 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// What makes a variant out of a set.
-type Change = fn(&mut ManifestSet) -> Step;
+type Change = fn(&mut ManifestSet, BuiltIns) -> Step;
 
 /// Names that can be derived, and how.
 const DERIVED: &[(&str, Change)] = &[
-    ("emptydir", data_on_an_empty_dir),
-    ("fast-ssd", |set| name_class(set, "fast-ssd")),
-    ("local-path", |set| name_class(set, "local-path")),
-    ("dev", |_| Ok(())),
-    ("persistence", persist),
-    ("catalog-api", has_clients),
+    ("emptydir", |set, _| data_on_an_empty_dir(set)),
+    ("fast-ssd", |set, _| name_class(set, "fast-ssd")),
+    ("local-path", |set, _| name_class(set, "local-path")),
+    ("dev", |_, _| Ok(())),
+    ("persistence", |set, _| persist(set)),
+    ("catalog-api", |set, _| has_clients(set)),
 ];
 
 /// Variants that a start script or a probe can defeat, each with what it changes.
 const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
     ("password", "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a password", access::require_password),
     ("restricted", "adds a NetworkPolicy that admits the clients, unless Redis has one", access::restrict_network),
-    ("tls", "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed", access::enable_tls),
-    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set| scale(set, 5)),
-    ("single", "has 1 replica and min-replicas-to-write 0; it cannot fail over", |set| scale(set, 1).and_then(|()| configure(set, SINGLE))),
-    ("no-persistence", "turns snapshots and the append-only file off", |set| configure(set, NO_PERSISTENCE)),
-    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set| configure(set, APPENDFSYNC_ALWAYS)),
+    ("tls", "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed", |set, _| access::enable_tls(set)),
+    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set, _| scale(set, 5)),
+    ("single", "has 1 replica and min-replicas-to-write 0; it cannot fail over", |set, _| {
+        scale(set, 1).and_then(|()| configure(set, SINGLE))
+    }),
+    ("no-persistence", "turns snapshots and the append-only file off", |set, _| configure(set, NO_PERSISTENCE)),
+    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set, _| configure(set, APPENDFSYNC_ALWAYS)),
 ];
 
 const SINGLE: &[(&str, &str)] = &[("min-replicas-to-write", "0")];
@@ -56,13 +59,13 @@ fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
 }
 
 /// The variant of the set.
-pub(in crate::scenario::steps) fn derive(name: &str, set: &ManifestSet) -> Step<ManifestSet> {
+pub(in crate::scenario::steps) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step<ManifestSet> {
     let mut all = DERIVED.iter().copied().chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
     let Some((_, change)) = all.find(|(known, _)| *known == name) else {
         return Err(Failure::absent(format!("the manifests have no overlay {name}")));
     };
     let mut derived = set.clone();
-    change(&mut derived)?;
+    change(&mut derived, built_ins)?;
     Ok(derived)
 }
 
@@ -162,6 +165,7 @@ impl Stage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::systems::BUILT_INS;
 
     /// Redis with a claim for backups before the one for its data.
     const TWO_CLAIMS: &str = "apiVersion: v1
@@ -189,7 +193,7 @@ spec:
 
     fn derived(name: &str) -> ManifestSet {
         let set = ManifestSet::parse(TWO_CLAIMS, std::path::Path::new("a.yaml")).expect("manifests");
-        derive(name, &set).unwrap_or_else(|failure| panic!("{failure}"))
+        derive(name, &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
     #[test]
@@ -212,7 +216,7 @@ spec:
     fn whatever_holds_the_data_becomes_an_empty_dir(#[case] volume: &str) {
         let text = TWO_CLAIMS.replace("{ name: d, persistentVolumeClaim: { claimName: data } }", volume);
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
-        let derived = derive("emptydir", &set).unwrap_or_else(|failure| panic!("{failure}"));
+        let derived = derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
         assert_eq!(derived.objects[2].json["spec"]["template"]["spec"]["volumes"][1], json!({ "name": "d", "emptyDir": {} }));
     }
 
@@ -220,7 +224,7 @@ spec:
     fn where_nothing_holds_the_data_an_empty_dir_does() {
         let text = TWO_CLAIMS.replace("mountPath: /data", "mountPath: /elsewhere");
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
-        let derived = derive("emptydir", &set).unwrap_or_else(|failure| panic!("{failure}"));
+        let derived = derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
         let data = crate::manifest::Roles::of(&derived).redis.remove(0).data;
         assert_eq!((data.dir.as_str(), data.volume), ("/data", Volume::EmptyDir { memory: false }));
     }
@@ -235,7 +239,7 @@ spec:
     async fn a_setting_reaches_redis_through_a_script_in_a_config_map(#[case] name: &str, #[case] setting: &str, #[case] value: &str) {
         let tree = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/independent/aikernel/infrastructure/kubernetes/redis");
         let set = ManifestSet::load(std::path::Path::new(tree)).await.expect("manifests");
-        let roles = Roles::of(&derive(name, &set).expect("a variant"));
+        let roles = Roles::of(&derive(name, &set, BUILT_INS).expect("a variant"));
         assert_eq!(roles.redis[0].server.config.value(setting), Some(value));
         assert_ne!(roles.sentinels[0].server.config.value(setting), Some(value));
     }

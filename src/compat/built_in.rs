@@ -1,0 +1,101 @@
+//! Released functions that know the built-in systems without being given them.
+
+use crate::{
+    config_file::Config,
+    plan::{
+        mutants::Mutant,
+        spec::{System, SystemError},
+    },
+    scenario::{
+        case::Subject,
+        monitoring::{Course, Labels, Measure, Trouble},
+        run::Trial,
+        steps::{self, Phrase},
+    },
+    systems::BUILT_INS,
+    targets::image::Programs,
+};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// The mutants of all systems, then those of the generic features.
+pub fn mutants() -> impl Iterator<Item = &'static Mutant> {
+    BUILT_INS.mutants()
+}
+
+/// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
+#[must_use]
+pub fn phrases() -> Vec<Phrase> {
+    steps::phrases(BUILT_INS)
+}
+
+impl System {
+    /// A system that comes with the product, or any path with the generic features.
+    ///
+    /// `home` holds `features/` and `k8s/`; `manifests` replaces the system's own tree.
+    ///
+    /// # Errors
+    /// [`SystemError`] when there is no such system or path, or its features cannot be read.
+    pub fn find(name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
+        Self::among(BUILT_INS, name, home, manifests)
+    }
+}
+
+impl Subject {
+    /// Nothing is rendered yet.
+    #[must_use]
+    pub fn new(system: System) -> Arc<Self> {
+        Self::supplied(system, Vec::new())
+    }
+
+    /// The same, with manifests that supply what the system's own do not contain.
+    #[must_use]
+    pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
+        Self::configured(system, with, None, Config { built_ins: BUILT_INS, ..Config::default() }, None)
+    }
+}
+
+impl Trial {
+    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects has.
+    #[must_use]
+    pub fn of(subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
+        Self::among(BUILT_INS, subjects, selected)
+    }
+}
+
+impl Programs {
+    /// Looks for Redis servers and their companions and asks for their versions; blocks for some milliseconds.
+    #[must_use]
+    pub fn find() -> Self {
+        Self::configured(&BTreeMap::new())
+    }
+
+    /// What is found here, and before it what a config file names: image → program.
+    #[must_use]
+    pub fn configured(images: &BTreeMap<String, PathBuf>) -> Self {
+        Self::new(BUILT_INS, images)
+    }
+}
+
+impl Course {
+    /// A measure that has this value from the beginning.
+    #[must_use]
+    pub fn at(pods: &[Labels], measure: Measure, value: f64) -> Self {
+        Self::constant(BUILT_INS, pods, measure, value)
+    }
+
+    /// All is well, then a measure has this value.
+    #[must_use]
+    pub fn to(pods: &[Labels], measure: Measure, value: f64) -> Self {
+        Self::changing(BUILT_INS, pods, measure, value)
+    }
+
+    /// All is well, then there is trouble.
+    #[must_use]
+    pub fn into_trouble(pods: &[Labels], trouble: Trouble) -> Self {
+        Self::failing(BUILT_INS, pods, trouble)
+    }
+}
