@@ -5,104 +5,112 @@ use crate::{
         Source,
         applications::{Connection, Dial, Fault, FaultKind, Login, NEEDLESS_PASSWORD, Via},
     },
-    rules::{Facts, Rule, draft::Draft, explanation::Explanation},
+    rules::{Category, Facts, Rule, causes::clients_cannot_connect, draft::Draft, explanation::Explanation},
     survival::observation::{Attempt, Observation, Reach},
 };
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "client-url-invalid",
-        explanation: "Most client libraries refuse such a URL, or take a part of the password for the host.",
-        fix: "Write `redis://user:password@host:port/database`, with the password percent-encoded.",
-        example: Some(["application: {REDIS_URL: 'redis://redis:tcp'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-host-not-found",
-        explanation: "The host of an application leads to no Redis. It is a warning if other applications reach the Redis of these \
-            manifests, because the Service may be deployed from elsewhere.",
-        fix: "Give the application the name of a Service that selects Redis.",
-        example: Some(["application: {REDIS_HOST: redis-master}", "application: {REDIS_HOST: redis.example.org}"]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-wrong-port",
-        explanation: "An application connects to the port of the Service. In Docker Compose it connects to the port of the container, not \
-            to the published one.",
-        fix: "Give the application a port that leads to Redis.",
-        example: Some(["application: {REDIS_URL: 'redis://redis:6380'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-tls-mismatch",
-        explanation: "A port of Redis speaks either TLS or plain text.",
-        fix: "Use `rediss://` for the `tls-port` of Redis, and `redis://` for its `port`.",
-        example: Some(["application: {REDIS_URL: 'rediss://redis'}", "application: {REDIS_URL: 'redis://redis'}"]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-blocked",
-        explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach each other only on a common network.",
-        fix: "Admit the application in the policy, or put both services on one network.",
-        example: Some([
-            "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {tier: backend}}}]}]}",
-            "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {}}]}]}",
-        ]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-cannot-log-in",
-        explanation: "Redis answers the application with `NOAUTH` or `WRONGPASS`.",
-        fix: "Give the application the user and password of Redis, from the same Secret or variable.",
-        example: Some([
-            "application: {REDIS_URL: 'redis://redis'}\nredis.conf: requirepass example",
-            "application: {REDIS_URL: 'redis://:example@redis'}\nredis.conf: requirepass example",
-        ]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-wrong-database",
-        explanation: "Redis has the databases 0 to 15, unless `databases` sets another number. A Redis Cluster has only database 0.",
-        fix: "Give the application a database that Redis has, or raise `databases`.",
-        example: Some(["application: {REDIS_URL: 'redis://redis/16'}", "application: {REDIS_URL: 'redis://redis/15'}"]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "acl-user-lost",
-        explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file nor a snapshot holds users, and \
-            replicas do not get them.",
-        fix: "Define the user in the config file. Or set `aclfile` to a file on the volume, and run `ACL SAVE` on every Redis.",
-        example: Some([
-            "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on",
-            "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on\nredis.conf: aclfile /data/users.acl",
-        ]),
-        ..Rule::UNKNOWN
-    },
-    Rule {
-        id: "client-reaches-replica",
-        explanation: "A replica answers writes with `READONLY`. After a failover the old master is a replica, so its name is no address \
-            for writing.",
-        fix: "Let the application find the master through the Sentinels, or through a proxy that follows it.",
-        example: Some([
-            "application: {REDIS_HOST: redis-0.redis}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
-            "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
-        ]),
-        ..Rule::UNKNOWN
-    },
-];
+const URL_INVALID: Rule = Rule {
+    id: "client-url-invalid",
+    category: Category::Client,
+    explanation: "Most client libraries refuse such a URL, or take a part of the password for the host.",
+    fix: "Write `redis://user:password@host:port/database`, with the password percent-encoded.",
+    example: Some(["application: {REDIS_URL: 'redis://redis:tcp'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
+    ..Rule::UNKNOWN
+};
+const HOST_NOT_FOUND: Rule = Rule {
+    id: "client-host-not-found",
+    category: Category::Client,
+    explanation: "The host of an application leads to no Redis. It is a warning if other applications reach the Redis of these \
+        manifests, because the Service may be deployed from elsewhere.",
+    fix: "Give the application the name of a Service that selects Redis.",
+    example: Some(["application: {REDIS_HOST: redis-master}", "application: {REDIS_HOST: redis.example.org}"]),
+    ..Rule::UNKNOWN
+};
+const WRONG_PORT: Rule = Rule {
+    id: "client-wrong-port",
+    category: Category::Client,
+    explanation: "An application connects to the port of the Service. In Docker Compose it connects to the port of the container, not \
+        to the published one.",
+    fix: "Give the application a port that leads to Redis.",
+    example: Some(["application: {REDIS_URL: 'redis://redis:6380'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
+    ..Rule::UNKNOWN
+};
+const TLS_MISMATCH: Rule = Rule {
+    id: "client-tls-mismatch",
+    category: Category::Client,
+    explanation: "A port of Redis speaks either TLS or plain text.",
+    fix: "Use `rediss://` for the `tls-port` of Redis, and `redis://` for its `port`.",
+    example: Some(["application: {REDIS_URL: 'rediss://redis'}", "application: {REDIS_URL: 'redis://redis'}"]),
+    ..Rule::UNKNOWN
+};
+const BLOCKED: Rule = Rule {
+    id: "client-blocked",
+    category: Category::Client,
+    explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach each other only on a common network.",
+    fix: "Admit the application in the policy, or put both services on one network.",
+    example: Some([
+        "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {tier: backend}}}]}]}",
+        "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {}}]}]}",
+    ]),
+    ..Rule::UNKNOWN
+};
+const CANNOT_LOG_IN: Rule = Rule {
+    id: "client-cannot-log-in",
+    category: Category::Client,
+    explanation: "Redis answers the application with `NOAUTH` or `WRONGPASS`.",
+    fix: "Give the application the user and password of Redis, from the same Secret or variable.",
+    example: Some([
+        "application: {REDIS_URL: 'redis://redis'}\nredis.conf: requirepass example",
+        "application: {REDIS_URL: 'redis://:example@redis'}\nredis.conf: requirepass example",
+    ]),
+    ..Rule::UNKNOWN
+};
+const WRONG_DATABASE: Rule = Rule {
+    id: "client-wrong-database",
+    category: Category::Client,
+    explanation: "Redis has the databases 0 to 15, unless `databases` sets another number. A Redis Cluster has only database 0.",
+    fix: "Give the application a database that Redis has, or raise `databases`.",
+    example: Some(["application: {REDIS_URL: 'redis://redis/16'}", "application: {REDIS_URL: 'redis://redis/15'}"]),
+    ..Rule::UNKNOWN
+};
+const ACL_USER_LOST: Rule = Rule {
+    id: "acl-user-lost",
+    explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file nor a snapshot holds users, and \
+        replicas do not get them.",
+    fix: "Define the user in the config file. Or set `aclfile` to a file on the volume, and run `ACL SAVE` on every Redis.",
+    example: Some([
+        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on",
+        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on\nredis.conf: aclfile /data/users.acl",
+    ]),
+    ..Rule::UNKNOWN
+};
+const REACHES_REPLICA: Rule = Rule {
+    id: "client-reaches-replica",
+    category: Category::Client,
+    explanation: "A replica answers writes with `READONLY`. After a failover the old master is a replica, so its name is no address \
+        for writing.",
+    fix: "Let the application find the master through the Sentinels, or through a proxy that follows it.",
+    example: Some([
+        "application: {REDIS_HOST: redis-0.redis}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+    ]),
+    ..Rule::UNKNOWN
+};
+pub(super) const RULES: &[Rule] =
+    &[URL_INVALID, HOST_NOT_FOUND, WRONG_PORT, TLS_MISMATCH, BLOCKED, CANNOT_LOG_IN, WRONG_DATABASE, ACL_USER_LOST, REACHES_REPLICA];
 
-fn id(kind: Option<FaultKind>) -> &'static str {
+fn rule(kind: Option<FaultKind>) -> &'static Rule {
     match kind {
-        Some(FaultKind::Url) => "client-url-invalid",
-        Some(FaultKind::Host) => "client-host-not-found",
-        Some(FaultKind::Port) => "client-wrong-port",
-        Some(FaultKind::Tls) => "client-tls-mismatch",
-        Some(FaultKind::Blocked) => "client-blocked",
-        Some(FaultKind::Login) => "client-cannot-log-in",
-        Some(FaultKind::Database) => "client-wrong-database",
-        Some(FaultKind::UserLost) => "acl-user-lost",
-        Some(FaultKind::Replica) => "client-reaches-replica",
-        None => "clients-cannot-connect",
+        Some(FaultKind::Url) => &URL_INVALID,
+        Some(FaultKind::Host) => &HOST_NOT_FOUND,
+        Some(FaultKind::Port) => &WRONG_PORT,
+        Some(FaultKind::Tls) => &TLS_MISMATCH,
+        Some(FaultKind::Blocked) => &BLOCKED,
+        Some(FaultKind::Login) => &CANNOT_LOG_IN,
+        Some(FaultKind::Database) => &WRONG_DATABASE,
+        Some(FaultKind::UserLost) => &ACL_USER_LOST,
+        Some(FaultKind::Replica) => &REACHES_REPLICA,
+        None => &clients_cannot_connect::RULE,
     }
 }
 
@@ -138,7 +146,7 @@ fn predicted(connection: &Connection) -> Option<Draft> {
     };
     let explanation = Explanation { why: format!("{}{when}: {why}", start(connection, verb)), ..Explanation::default() };
     let explanation = explanation.at(place.clone()).predicted();
-    finding(connection, Some(*kind), if kind.needs_event() { explanation } else { explanation.fails(source.clone()) })
+    Some(finding(connection, Some(*kind), if kind.needs_event() { explanation } else { explanation.fails(source.clone()) }))
 }
 
 fn observed(connection: &Connection, attempt: &Attempt, observation: &Observation) -> Option<Draft> {
@@ -172,7 +180,7 @@ fn observed(connection: &Connection, attempt: &Attempt, observation: &Observatio
     let explanation = Explanation { why, ..Explanation::default() }.at(known.map_or(&connection.place, |fault| &fault.place).clone());
     let seen = if attempt.result == Reach::NeedlessPassword { Source::inferred(NEEDLESS_PASSWORD[1]) } else { Source::Observed };
     let explanation = explanation.quote(attempt.reason.as_deref()).fails(known.map_or(seen, |fault| fault.source.clone()));
-    finding(connection, known.map(|fault| fault.kind).or(kind), explanation)
+    Some(finding(connection, known.map(|fault| fault.kind).or(kind), explanation))
 }
 
 /// Whether `service-selects-replicas` says it.
@@ -193,9 +201,9 @@ fn start(connection: &Connection, verb: &str) -> String {
     format!("{} {verb} {address} ({})", connection.client(), connection.setting)
 }
 
-fn finding(connection: &Connection, kind: Option<FaultKind>, mut explanation: Explanation) -> Option<Draft> {
+fn finding(connection: &Connection, kind: Option<FaultKind>, mut explanation: Explanation) -> Draft {
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
     explanation.sources.extend(connection.sources.of(kind).cloned());
-    Some(Draft::new(Rule::all().find(|rule| rule.id == id(kind))?, explanation))
+    Draft::new(rule(kind), explanation)
 }

@@ -3,7 +3,7 @@
 use crate::{
     manifest::Source,
     rules::{
-        Rule,
+        Category, Rule,
         explanation::Explanation,
         push_new,
         severity::{Impact, severity},
@@ -14,6 +14,7 @@ use crate::{
 pub(super) struct Draft {
     /// [`Self::finish`] overwrites its severity.
     pub(super) finding: Finding,
+    pub(super) category: Category,
     pub(super) impact: Impact,
     sources: Vec<Source>,
 }
@@ -36,12 +37,11 @@ impl Draft {
             fix: Some(fix).filter(|fix| !fix.text.is_empty()),
             ..Finding::warning(rule.id, explanation.subject, text, explanation.place)
         };
-        Self { finding, impact: explanation.impact, sources: explanation.sources }
+        Self { finding, category: rule.category, impact: explanation.impact, sources: explanation.sources }
     }
 
-    /// Whether it is of one of these rules.
-    pub(super) fn is(&self, ids: &[&str]) -> bool {
-        ids.contains(&self.finding.id.as_str())
+    pub(super) fn is(&self, rule: &Rule) -> bool {
+        self.finding.id == rule.id
     }
 
     /// Adds a fact that shows at least this impact.

@@ -11,7 +11,7 @@ pub(crate) fn ids() -> Vec<&'static str> {
 
 /// A rule's reason, example and fix, as Markdown.
 pub(crate) fn explain(id: &str) -> Option<String> {
-    let rule = Rule::all().find(|rule| rule.id == id)?;
+    let rule = Rule::with_id(id)?;
     let mut text = format!("## {id}\n\n{}\n", rule.explanation);
     if let Some([example, near_miss]) = rule.example {
         text += &format!("\n`check` reports:\n\n```yaml\n{example}\n```\n\nIt does not report:\n\n```yaml\n{near_miss}\n```\n");

@@ -1,5 +1,6 @@
 //! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
 
+mod category;
 mod causes;
 mod checks;
 mod claims;
@@ -37,8 +38,9 @@ use crate::{
         observation::Observation,
         result::{Symptom, SymptomKind},
     },
-    verdicts::{finding::Finding, survival::Cause},
+    verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
+pub(crate) use category::Category;
 pub(crate) use causes::Exposure;
 pub(crate) use checks::check;
 pub(crate) use facts::Facts;
@@ -53,6 +55,7 @@ pub(crate) use workers::of_worker;
 struct Rule {
     /// Stable across releases.
     id: &'static str,
+    category: Category,
     explanation: &'static str,
     /// The usual fix. An [`Explanation`] may have a more exact one.
     fix: &'static str,
@@ -77,7 +80,8 @@ type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
 impl Rule {
     /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
     const UNKNOWN: Self = Self {
-        id: crate::verdicts::CAUSE_UNKNOWN,
+        id: rule_ids::CAUSE_UNKNOWN,
+        category: Category::General,
         explanation: "Something went wrong and no rule found its evidence. The finding lists what was seen.",
         fix: "",
         predict: |_| Vec::new(),
@@ -91,6 +95,10 @@ impl Rule {
 
     fn all() -> impl Iterator<Item = &'static Self> {
         causes::RULES.iter().chain(connections::RULES).chain(workers::RULES).chain([&Self::UNKNOWN, &start::RULE, &not_restarted::RULE])
+    }
+
+    fn with_id(id: &str) -> Option<&'static Self> {
+        Self::all().find(|rule| rule.id == id)
     }
 }
 
@@ -160,7 +168,7 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
         // An operator configures its servers while they run, so their manifests predict nothing.
         let predictions = if observation.operator.is_some() { Vec::new() } else { (rule.predict)(facts) };
         for risk in predictions.into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
-            let is_known = drafts[..confirmed].iter().any(|known| known.is(&[rule.id]) && known.finding.subject == risk.subject);
+            let is_known = drafts[..confirmed].iter().any(|known| known.is(rule) && known.finding.subject == risk.subject);
             // At an upgrade the settings that were read are those of the old manifests.
             let is_due = match risk.event {
                 // An event that runs only on request is predicted where it has not run.
@@ -214,6 +222,16 @@ pub(crate) fn is_unexplained(finding: &Finding) -> bool {
     finding.id == Rule::UNKNOWN.id
 }
 
+/// Whether the API server refuses to update an object.
+pub(crate) fn is_refused_update(finding: &Finding) -> bool {
+    finding.id == causes::update_refused::RULE.id
+}
+
+/// The category of the rule with this id. An id without a rule, such as a guarantee's, is general.
+pub(crate) fn category(id: &str) -> Category {
+    Rule::with_id(id).map_or(Category::General, |rule| rule.category)
+}
+
 /// Makes a finding one about manifests that the API server refuses, as `check` reports it.
 pub(crate) fn blame_refusal(finding: &mut Finding) {
     start::RULE.id.clone_into(&mut finding.id);
@@ -221,7 +239,7 @@ pub(crate) fn blame_refusal(finding: &mut Finding) {
 
 /// Whether the manifests alone can show this rule's cause.
 pub(crate) fn needs_no_run(id: &str) -> bool {
-    Rule::all().any(|rule| rule.id == id && rule.example.is_some())
+    Rule::with_id(id).is_some_and(|rule| rule.example.is_some())
 }
 
 /// The finding for manifests that gave no observation.

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{BuildRepair, Edit, Object, Refusal, Source, json::every_text},
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Category, Facts, Rule, explanation::Explanation},
     verdicts::finding::{Finding, Fix},
 };
 use serde_json::Value;
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 pub(super) const RULE: Rule = Rule {
     id: "manifests-do-not-start",
+    category: Category::Start,
     explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
     check,
     example: Some([

@@ -7,7 +7,13 @@ use crate::{
         compose::Development,
         roles::Redis,
     },
-    rules::{Facts, context::Context, draft::Draft, severity::Impact},
+    rules::{
+        Category, Facts, category,
+        causes::{data_on_temporary_volume, memory_unbounded, snapshot_only, split_brain_writes, too_few_sentinels},
+        context::Context,
+        draft::Draft,
+        severity::Impact,
+    },
     survival::{
         Severity,
         events::{Fills, Needs},
@@ -20,34 +26,13 @@ use crate::{
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// The rules under which data is certain to be lost at some event.
-const LOSSES: [&str; 4] = ["data-on-no-volume", "data-on-temporary-volume", "persistence-off", "snapshot-only"];
-const EVICTIONS: [&str; 2] = ["eviction-drops-data", "cache-and-queue-share-redis"];
-/// The other rules that matter only if the data does.
-const RISKS: [&str; 12] = [
-    "appendfsync-everysec",
-    "appendfsync-no",
-    "empty-master-wipes-replicas",
-    "floating-image-tag",
-    "grace-period-too-short",
-    "handover-without-pause",
-    "memory-request-below-maxmemory",
-    "old-data-not-persistent",
-    "pods-overlap",
-    "ready-while-loading",
-    "sigterm-not-delivered",
-    "split-brain-writes",
-];
-/// The rules under which an upgrade leaves the data behind.
-const LEFT_BEHIND: [&str; 4] = ["append-only-file-ignored", "append-only-ignores-snapshot", "data-path-changed", "volume-replaced"];
-const CACHE_NEEDS: [&str; 4] = ["cache-without-eviction", "compose-no-restart-policy", "memory-unbounded", "pod-without-controller"];
 /// The longest time between snapshots, in seconds, that counts as a chosen limit for the loss.
 const FREQUENT_SNAPSHOTS: u64 = 60;
 
 /// Sorts findings by how much they matter: by severity, then an open port, failing clients and lost data before the rest.
 pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
-    let id = finding.id.as_str();
-    let topics = [id == "exposed-without-password", id.starts_with("client"), LOSSES.contains(&id) || EVICTIONS.contains(&id)];
+    let category = category(&finding.id);
+    let topics = [category == Category::OpenPort, category == Category::Client, category.is_loss_or_eviction()];
     Reverse((finding.severity, finding.accepted.is_none(), topics))
 }
 
@@ -86,7 +71,7 @@ pub(super) fn impact(context: &Context<'_>) -> Impact {
 
 pub(super) fn weigh(facts: &Facts<'_>, draft: &mut Draft) {
     let usage = facts.usage;
-    if draft.is(&LOSSES[2..]) {
+    if draft.category == Category::NoAppendOnlyFile {
         spare_restore(usage, &mut draft.finding);
     }
     match &usage.purpose {
@@ -96,13 +81,13 @@ pub(super) fn weigh(facts: &Facts<'_>, draft: &mut Draft) {
     }
     if usage.hides_findings && is_harmless(facts, draft) {
         // Two masters give clients different answers, whatever the use.
-        let had_two_masters = draft.is(&["split-brain-writes"]) && draft.finding.basis == Basis::Observed;
+        let had_two_masters = draft.is(&split_brain_writes::RULE) && draft.finding.basis == Basis::Observed;
         draft.impact = if had_two_masters { Impact::Risk } else { Impact::Hint };
     }
 }
 
 fn is_need(kind: Use, draft: &Draft) -> bool {
-    if kind == Use::Cache { draft.is(&CACHE_NEEDS) } else { draft.is(&LOSSES) || draft.is(&EVICTIONS) }
+    if kind == Use::Cache { draft.category == Category::CacheNeed } else { draft.category.is_loss_or_eviction() }
 }
 
 /// Says which use needs what is missing.
@@ -115,7 +100,7 @@ fn name_need(usage: &Usage, purpose: &Purpose, draft: &mut Draft) {
     if draft.impact == Impact::Risk {
         draft.raise(Impact::Risk, purpose.source());
     }
-    if purpose.kind == Use::Queue && draft.is(&LOSSES) {
+    if purpose.kind == Use::Queue && draft.category.is_loss() {
         draft.finding.text.push_str(if is_observed { " Queued jobs are lost." } else { " Queued jobs would be lost." });
     }
     if is_cache || purpose.origin != Origin::Settings {
@@ -125,16 +110,16 @@ fn name_need(usage: &Usage, purpose: &Purpose, draft: &mut Draft) {
 
 /// Whether nothing shows that it matters for this Redis.
 fn is_harmless(facts: &Facts<'_>, draft: &Draft) -> bool {
-    let (usage, is_of_data) = (facts.usage, draft.is(&LOSSES) || draft.is(&EVICTIONS) || draft.is(&RISKS));
+    let (usage, is_of_data) = (facts.usage, draft.category.is_loss_or_eviction() || draft.category == Category::DataRisk);
     match (draft.impact, usage.kind()) {
         (Impact::Unknown, _) => false,
-        (Impact::Risk, _) if draft.is(&LEFT_BEHIND) && stated(usage) == Some(Use::Cache) => true,
+        (Impact::Risk, _) if draft.category == Category::DataLeftBehind && stated(usage) == Some(Use::Cache) => true,
         // The manifests set out to keep the data, which only the user can take back.
         (Impact::Failure, kind) => is_of_data && kind == Some(Use::Cache) && usage.is_stated(),
         _ if usage.development == Some(Development::Named) => true,
-        _ if usage.development.is_some() => is_of_data || draft.is(&CACHE_NEEDS) || draft.is(&["too-few-sentinels"]),
+        _ if usage.development.is_some() => is_of_data || draft.category == Category::CacheNeed || draft.is(&too_few_sentinels::RULE),
         (_, Some(kind)) => is_of_data && kind == Use::Cache,
-        (_, None) => draft.is(&LOSSES) && !tries_to_keep_data(facts, draft),
+        (_, None) => draft.category.is_loss() && !tries_to_keep_data(facts, draft),
     }
 }
 
@@ -147,7 +132,7 @@ fn tries_to_keep_data(facts: &Facts<'_>, loss: &Draft) -> bool {
     let is_default = !server.id.image.is_official() && server.config.setting("appendonly").map(|setting| &setting.place) == image.as_ref();
     server.config.is_on("appendonly", false) && !is_default
         || facts.mention(server, &["appendonly yes"]).is_some()
-        || !loss.is(&["snapshot-only"]) && has_volume()
+        || !loss.is(&snapshot_only::RULE) && has_volume()
 }
 
 /// With the append-only file on, Redis would ignore the backup that the manifests restore.
@@ -163,7 +148,7 @@ fn spare_restore(usage: &Usage, finding: &mut Finding) {
 
 /// The advice for a cache and for a store differs.
 fn ask_for_use(facts: &Facts<'_>, draft: &mut Draft) {
-    let (name, depends) = (&facts.redis.server.id.workload.name, draft.is(&LOSSES) || draft.is(&["memory-unbounded"]));
+    let (name, depends) = (&facts.redis.server.id.workload.name, draft.category.is_loss() || draft.is(&memory_unbounded::RULE));
     if let Some(fix) = draft.finding.fix.as_mut().filter(|_| depends) {
         fix.text.push_str(&format!(
             " For advice that suits this Redis, state its use in redis-conformance.yaml: `uses: {{{name}: cache}}`, `queue` or `store`."
@@ -180,11 +165,11 @@ pub(crate) fn fold_losses(verdict: &mut Verdict) {
             .details
             .findings
             .iter_mut()
-            .filter(|finding| ["data-on-temporary-volume", "snapshot-only"].contains(&finding.id.as_str()));
+            .filter(|finding| [data_on_temporary_volume::RULE.id, snapshot_only::RULE.id].contains(&finding.id.as_str()));
         by_redis.entry((&scenario.system, &survival.redis, &survival.container)).or_default().extend(losses);
     }
     for losses in by_redis.into_values().filter(|losses| losses.iter().all(|loss| loss.severity == Severity::Warning)) {
-        let (at_a_kill, of_volume): (Vec<_>, Vec<_>) = losses.iter().partition(|loss| loss.id == "snapshot-only");
+        let (at_a_kill, of_volume): (Vec<_>, Vec<_>) = losses.iter().partition(|loss| loss.id == snapshot_only::RULE.id);
         let Some(mut folded) = at_a_kill.first().and(of_volume.first()).map(|loss| Finding::clone(loss)) else { continue };
         folded.text.push_str(" A kill loses the writes since the last snapshot, because appendonly is off.");
         for loss in losses {

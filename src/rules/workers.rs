@@ -9,7 +9,7 @@ use crate::{
         listening::{Listener, Listening, Pods},
         observation::Observation,
     },
-    verdicts::{finding::Finding, workers::NOT_TESTED},
+    verdicts::{finding::Finding, rule_ids},
 };
 
 const STUCK: Rule = Rule {
@@ -25,7 +25,7 @@ const HALF_OPEN: Rule = Rule {
     ..Rule::UNKNOWN
 };
 const UNTESTED: Rule = Rule {
-    id: NOT_TESTED,
+    id: rule_ids::WORKER_NOT_TESTED,
     explanation: "Only a worker that runs, is idle, and blocks or subscribes can be tested. Redis must show its connections in `CLIENT LIST`.",
     fix: "Remove that cause, or name the other workers: `--run-applications=NAME`. A feature can test this one with a real job.",
     ..Rule::UNKNOWN

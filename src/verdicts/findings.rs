@@ -3,6 +3,7 @@
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
     finding::{Basis, Finding, Severity},
+    rule_ids::CAUSE_UNKNOWN,
     step_and_message,
     survival::{Fate, Survival},
 };
@@ -15,9 +16,6 @@ use std::{cmp::Reverse, fmt};
 
 /// The id of a loss or failure that no rule explains, such as one in an older report.
 pub(crate) const SURVIVAL: &str = "survival";
-
-/// The id of a symptom for which no rule found evidence.
-pub(crate) const CAUSE_UNKNOWN: &str = "cause-unknown";
 
 /// A finding with the manifests that it is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

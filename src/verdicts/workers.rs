@@ -1,12 +1,9 @@
 //! What became of the workers. Their scenarios add lines and findings to the result of an event, and leave its fate alone.
 
-use super::{Outcome, Verdict};
+use super::{Outcome, Verdict, rule_ids::WORKER_NOT_TESTED};
 use crate::survival::check::listening::Listens;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt};
-
-/// The id of the finding about a workload that has no verdict.
-pub(crate) const NOT_TESTED: &str = "worker-not-tested";
 
 /// What one fault did to one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,7 +38,9 @@ impl Verdict {
                 let is_excused = !tested.contains(&(scenario.system.clone(), row.redis.clone(), result.workload.clone()))
                     && tested.iter().any(|(system, _, other)| *system == scenario.system && (!are_named || *other == result.workload));
                 row.details.findings.retain(|finding| !is_excused || finding.subject != result.workload);
-                if matches!(scenario.outcome, Outcome::Skipped { .. }) && row.details.findings.iter().all(|found| found.id != NOT_TESTED) {
+                if matches!(scenario.outcome, Outcome::Skipped { .. })
+                    && row.details.findings.iter().all(|found| found.id != WORKER_NOT_TESTED)
+                {
                     scenario.outcome = Outcome::Passed;
                 }
             }

@@ -2,6 +2,7 @@
 
 use crate::{
     manifest::applications::Origin,
+    rules::{self, Category},
     scenario::{
         problem::Problem,
         selection::{child_report, child_report::Report},
@@ -86,7 +87,9 @@ impl Trial {
         };
         let mut failures: Vec<Reported> = findings.iter().enumerate().filter(fails).map(|(_, reported)| reported.clone()).collect();
         // Errors go first. A fault of the Sentinels can hold up an election for several times `failover-timeout`, in every trial that has it.
-        failures.sort_by_key(|Reported { finding, .. }| (finding.severity != Severity::Error, !finding.id.starts_with("sentinel")));
+        failures.sort_by_key(|Reported { finding, .. }| {
+            (finding.severity != Severity::Error, rules::category(&finding.id) != Category::Sentinel)
+        });
         failures
     }
 
@@ -94,7 +97,7 @@ impl Trial {
     pub(super) fn objection(&self, after: &Self, fixed: &Reported, required: &[Event]) -> Option<String> {
         let is_same = |other: &Reported| {
             // A container can have several reasons not to start.
-            let is_start = other.finding.id.ends_with("not-start");
+            let is_start = rules::category(&other.finding.id) == Category::Start;
             (&other.finding.id, &other.finding.subject) == (&fixed.finding.id, &fixed.finding.subject)
                 && (!is_start || other.excerpt == fixed.excerpt)
         };
@@ -168,10 +171,11 @@ impl Trial {
             |details: &Details| details.may_lose_data && details.purpose.as_ref().is_some_and(|known| known.origin == Origin::Stated);
         let keeps_data =
             results.all(|(_, result)| result.acknowledged > 0 && (!result.loses() || may_lose(&result.details)) && !result.stays_down());
-        if has_results && keeps_data && !self.has("update-refused") {
+        let findings = self.verdict.findings();
+        let is_refused = findings.iter().any(|reported| rules::is_refused_update(&reported.finding));
+        if has_results && keeps_data && !is_refused {
             return Vec::new();
         }
-        let findings = self.verdict.findings();
         let is_of_rollout =
             |finding: &&Finding| finding.basis == Basis::Observed && finding.events.iter().any(|event| event.changes_manifests());
         let of_rollout = findings.iter().map(|reported| &reported.finding).filter(is_of_rollout);
@@ -185,10 +189,6 @@ impl Trial {
         steps.retain(|step| seen.insert(step.clone()));
         steps.push("Back the data up before the rollout.".into());
         steps
-    }
-
-    fn has(&self, id: &str) -> bool {
-        self.verdict.findings().iter().any(|reported| reported.finding.id == id)
     }
 }
 

@@ -1,9 +1,10 @@
 //! A change turns off the append-only file, which has the only copy of the data.
 
-use crate::rules::{Rule, context::Context, explanation::Explanation, logs};
+use crate::rules::{Category, Rule, context::Context, explanation::Explanation, logs};
 
 pub(super) const RULE: Rule = Rule {
     id: "append-only-file-ignored",
+    category: Category::DataLeftBehind,
     explanation: "With `appendonly no`, Redis loads only the snapshot. An old Redis with `save \"\"` writes none when it stops.",
     fix: "Before the rollout, run `CONFIG SET save '3600 1'` on every Redis, so that it saves a snapshot when it stops.",
     confirm,

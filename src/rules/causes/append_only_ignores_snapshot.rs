@@ -1,12 +1,13 @@
 //! Redis starts without its snapshot: a change turns on the append-only file, or a restore brings only a snapshot.
 
 use crate::{
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{events::Needs, wordings::Logged},
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "append-only-ignores-snapshot",
+    category: Category::DataLeftBehind,
     explanation: "With `appendonly yes`, Redis loads only the append-only file. If there is none yet, it starts empty, and its next \
         save overwrites the snapshot.",
     fix: "Before the rollout, run `CONFIG SET appendonly yes` on every Redis. Wait until `INFO persistence` shows 0 for \

@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
-    verdicts::finding::Finding,
+    verdicts::{finding::Finding, rule_ids},
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "appendfsync-everysec",
+    id: rule_ids::APPENDFSYNC_EVERYSEC,
+    category: Category::DataRisk,
     explanation: "By default Redis syncs its append-only file once a second. A power cut loses the writes of up to two seconds.",
     fix: "Set `appendfsync always` if no write may be lost. Each write then waits for the disk.",
     confirm,

@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::Event,
-    verdicts::finding::Finding,
+    verdicts::{finding::Finding, rule_ids},
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "appendfsync-no",
+    id: rule_ids::APPENDFSYNC_NO,
+    category: Category::DataRisk,
     explanation: "With `appendfsync no`, and during a save with `no-appendfsync-on-rewrite yes`, Redis does not sync. A power cut loses \
         what the kernel has not written yet, usually 30 s.",
     fix: "Set `appendfsync everysec`, or `always` if no write may be lost.",

@@ -1,10 +1,11 @@
 //! One Redis that evicts serves as a cache and as a queue.
 
 use super::eviction_drops_data::{evicting_policy, is_shared};
-use crate::rules::{Facts, Rule, explanation::Explanation};
+use crate::rules::{Category, Facts, Rule, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "cache-and-queue-share-redis",
+    category: Category::Eviction,
     explanation: "The eviction policy holds for all databases of a Redis. When the cache has filled it, it evicts jobs and locks too.",
     fix: "Give the queue a Redis of its own, with `maxmemory-policy noeviction`.",
     predict,

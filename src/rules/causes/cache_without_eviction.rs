@@ -5,12 +5,13 @@ use crate::{
         Edit,
         applications::{Origin, Use},
     },
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Category, Facts, Rule, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "cache-without-eviction",
+    category: Category::CacheNeed,
     explanation: "By default a Redis at its `maxmemory` answers writes with `OOM`. A cache should drop old keys instead.",
     fix: "Set `maxmemory-policy allkeys-lru`.",
     predict,

@@ -1,12 +1,13 @@
 //! Redis is healthy and clients cannot write to it.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "clients-cannot-connect",
+    category: Category::Client,
     explanation: "The pods answer, but not by the route that clients use. The finding quotes the error.",
     fix: "Check the Service's selector and `targetPort`, the announced addresses and the network policies.",
     confirm,

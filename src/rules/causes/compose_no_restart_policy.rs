@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::{Edit, Object},
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Category, Facts, Rule, explanation::Explanation},
     survival::Event,
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "compose-no-restart-policy",
+    category: Category::CacheNeed,
     explanation: "After a reboot Docker starts only containers with `restart: always` or `unless-stopped`. The test starts Redis \
         anyway, to check its data.",
     fix: "Set `restart: unless-stopped`.",

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         view::ProblemKind,
         wordings::{Logged, refused_lines},
@@ -12,6 +12,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "container-does-not-start",
+    category: Category::Start,
     explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet cannot run it. The finding quotes the \
         error.",
     fix: "",

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{Edit, roles::Volume},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::persistence::Storage,
     verdicts::finding::Finding,
 };
@@ -10,6 +10,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "data-on-no-volume",
+    category: Category::NoVolume,
     explanation: "No volume holds the data directory, so its files go with the container. A claim that is mounted at another path keeps \
         nothing.",
     fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory starts empty.",

@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::{Edit, roles::Volume},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{events::Destroys, persistence::Storage},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "data-on-temporary-volume",
+    category: Category::NoVolume,
     explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath stays on its node. An anonymous \
         volume is left behind by `docker compose down`.",
     fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts empty.",

@@ -1,12 +1,13 @@
 //! A change makes Redis look for its files elsewhere on the same volume.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::observation::Shard,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "data-path-changed",
+    category: Category::DataLeftBehind,
     explanation: "A new `dir`, `subPath` or file name leaves the old files where they are, and Redis starts empty.",
     fix: "Keep the old path, or move the files in an init container before Redis starts.",
     confirm,

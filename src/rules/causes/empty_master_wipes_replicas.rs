@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{Edit, applications::Use, roles::Volume},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         view::{Member, View},
         wordings::Logged,
@@ -10,8 +10,9 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "empty-master-wipes-replicas",
+    category: Category::DataRisk,
     explanation: "A master that restarts before a failover is still master. If it lost its data, each replica drops its own copy in a \
         full resync.",
     fix: "Give the master persistent data, or delay its restart until a replica is promoted.",

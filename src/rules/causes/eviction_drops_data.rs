@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::{Edit, applications::Use},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{Event, WhenFull, capacity::size},
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "eviction-drops-data",
+    category: Category::Eviction,
     explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. With a `volatile` one it deletes keys \
         that expire, such as locks and sessions. That suits a cache, but not a queue or a store.",
     fix: "Set `maxmemory-policy noeviction`, so that a full Redis refuses writes.",

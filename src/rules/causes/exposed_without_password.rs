@@ -2,12 +2,13 @@
 
 use crate::{
     manifest::{ManifestSet, Object, Workload, json},
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Category, Facts, Rule, explanation::Explanation},
 };
 use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "exposed-without-password",
+    category: Category::OpenPort,
     explanation: "Any client that reaches such a Redis can read and delete its data, and write files as its user.",
     fix: "Set `requirepass` from a Secret, or make the Service a `ClusterIP`.",
     check,

@@ -1,9 +1,10 @@
 //! The image has no version.
 
-use crate::rules::{Facts, Rule, explanation::Explanation};
+use crate::rules::{Category, Facts, Rule, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "floating-image-tag",
+    category: Category::DataRisk,
     explanation: "With `latest` or `alpine`, each node runs what it pulled last. An older Redis cannot read the files of a newer one.",
     fix: "Name a version, such as `redis:7.4`. Check first which one runs: `INFO server`.",
     check,

@@ -2,14 +2,15 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{capacity::size, result::Limit, wordings::Logged},
     verdicts::finding::Finding,
 };
 use serde_json::Value;
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "grace-period-too-short",
+    category: Category::DataRisk,
     explanation: "At SIGTERM Redis waits for its replicas and writes a snapshot. It is killed if the grace period ends first.",
     fix: "Raise `terminationGracePeriodSeconds`.",
     confirm,

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{Place, roles::Server},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::{Observation, WriteOutcome},
         result::SymptomKind,
@@ -13,6 +13,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "handover-without-pause",
+    category: Category::DataRisk,
     explanation: "`SENTINEL FAILOVER` promotes a replica and does not tell the master, which goes on acknowledging writes that are then \
         lost. `min-replicas-to-write` only shortens that time.",
     fix: "Run `CLIENT PAUSE 30000 WRITE` on the master, wait a second for its replicas, and then ask for the failover. The pause must last \

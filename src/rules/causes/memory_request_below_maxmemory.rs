@@ -2,12 +2,13 @@
 
 use crate::{
     manifest::Quantity,
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Category, Facts, Rule, explanation::Explanation},
     survival::capacity::size,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "memory-request-below-maxmemory",
+    category: Category::DataRisk,
     explanation: "The scheduler reserves only the request. The kubelet evicts the pods first that use more than they request.",
     fix: "Request at least `maxmemory`.",
     check,

@@ -2,12 +2,13 @@
 
 use crate::{
     manifest::applications::Use,
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{Category, Facts, Rule, explanation::Explanation},
     survival::{Event, events::Fills, observation::Observation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "memory-unbounded",
+    category: Category::CacheNeed,
     explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of memory and kills it or its neighbours.",
     fix: "Set `maxmemory`, and a memory limit of twice that.",
     predict,

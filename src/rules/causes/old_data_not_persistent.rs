@@ -1,12 +1,13 @@
 //! The running Redis keeps nothing over the restart that applies a change.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "old-data-not-persistent",
+    category: Category::DataRisk,
     explanation: "The old manifests lose the data whenever the pod is replaced. The change that adds persistence replaces it too.",
     fix: "If you need the data, start the new Redis beside the old one with `REPLICAOF`, and promote it once it is in sync.",
     confirm,

@@ -13,7 +13,7 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "out-of-memory",
     explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for buffers and for the fork that saves.",
     fix: "Raise the memory limit, or keep less data.",

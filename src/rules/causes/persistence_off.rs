@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::{Edit, Object},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     verdicts::finding::Finding,
 };
 use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "persistence-off",
+    category: Category::NoAppendOnlyFile,
     explanation: "With `appendonly no` and `save \"\"`, every restart begins with no data.",
     fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
     confirm,

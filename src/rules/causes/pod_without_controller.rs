@@ -1,12 +1,13 @@
 //! Nothing replaces a bare Pod.
 
 use crate::{
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{result::SymptomKind, view::ProblemKind},
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "pod-without-controller",
+    category: Category::CacheNeed,
     explanation: "A Pod that belongs to no workload is gone for good once it is deleted or evicted.",
     fix: "Run Redis in a StatefulSet. Keep its claim, or copy the data first.",
     confirm,

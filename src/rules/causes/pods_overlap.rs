@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{events::Replacement, result::SymptomKind, wordings::Logged},
-    verdicts::{finding::Finding, survival::Cause},
+    verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "pods-overlap",
+    id: rule_ids::PODS_OVERLAP,
+    category: Category::DataRisk,
     explanation: "A Deployment starts the new pod while the old one still runs, so the new Redis misses what the old one writes or \
         saves afterwards. `Recreate` prevents this in a rollout, but not when a pod is deleted or evicted.",
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::result::Limit,
     verdicts::finding::Finding,
 };
@@ -10,6 +10,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "ready-while-loading",
+    category: Category::DataRisk,
     explanation: "While Redis loads, it accepts connections and `redis-cli ping` exits with 0. A pod with such a readiness probe, or with \
         none, is in its Services, and clients get `LOADING`.",
     fix: "Let the readiness probe pass only on `PONG`: `redis-cli ping | grep -q PONG`.",

@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::{Edit, Place, Source},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-log-in",
+    category: Category::Sentinel,
     explanation: "A Sentinel takes a server that refuses its login for down. It logs in to Redis with `auth-pass`, and to other \
         Sentinels with `sentinel-pass` or its own `requirepass`.",
     fix: "Set `sentinel auth-pass` to the master's password.",

@@ -5,13 +5,14 @@ use crate::{
         Edit,
         roles::{Monitor, Server},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-resolve",
+    category: Category::Sentinel,
     explanation: "Since Redis 6.2, a Sentinel exits if it is to monitor a host name and `resolve-hostnames` is off.",
     fix: "Add `sentinel resolve-hostnames yes`.",
     confirm,

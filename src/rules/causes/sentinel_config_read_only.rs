@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{Edit, roles::Server},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
@@ -10,6 +10,7 @@ use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-config-read-only",
+    category: Category::Sentinel,
     explanation: "A Sentinel stores its state in its config file, and exits if it cannot write to it. ConfigMaps and Secrets are \
         mounted read-only.",
     fix: "Copy the file to a writable volume at the start, and run Sentinel from the copy.",

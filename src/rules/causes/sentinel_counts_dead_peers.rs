@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{Edit, roles::Server},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::Observation,
         result::SymptomKind,
@@ -14,6 +14,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-counts-dead-peers",
+    category: Category::Sentinel,
     explanation: "A Sentinel that loses its config file gets a new id. The others never forget the old one, so the majority grows until \
         the living cannot reach it.",
     fix: "Give each Sentinel a `sentinel myid` that stays the same when its pod is replaced. Then run `SENTINEL RESET '*'` on \

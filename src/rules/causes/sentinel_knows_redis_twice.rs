@@ -5,7 +5,7 @@ use crate::{
         Edit,
         roles::{Monitor, Server},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         Event,
         view::{ProblemKind, View},
@@ -15,6 +15,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-knows-redis-twice",
+    category: Category::Sentinel,
     explanation: "Sentinels that monitor a pod by its name keep that name after a failover. If the pod returns as a replica and announces \
         its new address, they may list it twice. When they promote one entry, they make the other its replica: the new master follows \
         itself. Only some failovers end this way.",

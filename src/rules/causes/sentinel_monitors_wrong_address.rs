@@ -1,7 +1,7 @@
 //! A Sentinel monitors an address that is not the master.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::ClientRoute,
         view::{Member, ProblemKind, View},
@@ -10,6 +10,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-monitors-wrong-address",
+    category: Category::Sentinel,
     explanation: "The address in `sentinel monitor` must lead to the current master only. Loopback, an old pod address and a Service in \
         front of several pods do not.",
     fix: "At each start, ask the other Sentinels for the master and monitor that pod's stable DNS name.",

@@ -1,12 +1,13 @@
 //! One container is meant to run Redis and Sentinel, and only Redis runs.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-never-starts",
+    category: Category::Sentinel,
     explanation: "The command of the Redis container also starts Sentinel, and no Sentinel answers. After `redis-server &&`, it would start only when Redis has ended.",
     fix: "Run Sentinel in a container of its own.",
     confirm,

@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-quorum-unreachable",
+    category: Category::Sentinel,
     explanation: "A failover needs the quorum and a majority of all Sentinels. Those in the master's pod or on its node are lost with \
         it.",
     fix: "Run at least three Sentinels on different nodes, with a majority of them as the quorum.",

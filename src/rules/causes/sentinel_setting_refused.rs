@@ -5,12 +5,13 @@ use crate::{
         Edit, Source,
         roles::{Server, Setting},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-setting-refused",
+    category: Category::Sentinel,
     explanation: "A Sentinel exits at a `sentinel` line with an unknown option, wrong arguments, or a master that it does not monitor.",
     fix: "Correct the line. An option for a master needs the name that `sentinel monitor` gives it.",
     confirm,

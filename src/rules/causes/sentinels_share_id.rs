@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::{Edit, Place, roles::Server},
-    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{view::ProblemKind, wordings::Logged},
     verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinels-share-id",
+    category: Category::Sentinel,
     explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the same id never meet, so they have no quorum.",
     fix: "Remove `sentinel myid` from the file that they share, or derive it from the pod's name.",
     confirm,

@@ -6,7 +6,7 @@ use crate::{
         roles::{Server, server_commands},
     },
     rules::{
-        Facts, Rule,
+        Category, Facts, Rule,
         context::Context,
         explanation::Explanation,
         signs::{Sign, SignKind},
@@ -17,6 +17,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sigterm-not-delivered",
+    category: Category::DataRisk,
     explanation: "Only the first process of a container gets SIGTERM. A shell does not pass it on, so Redis is killed without saving.",
     fix: "Start Redis with `exec redis-server`, so that it is the first process of the container.",
     confirm,

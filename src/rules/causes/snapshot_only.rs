@@ -1,9 +1,10 @@
 //! A killed Redis has only its last snapshot.
 
-use crate::rules::{Facts, Rule, context::Context, explanation::Explanation, logs};
+use crate::rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs};
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "snapshot-only",
+    category: Category::NoAppendOnlyFile,
     explanation: "Without the append-only file, a kill loses every write since the last snapshot.",
     fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
     confirm,

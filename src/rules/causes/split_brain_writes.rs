@@ -2,13 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{observation::Observation, result::SymptomKind, view::Topology},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "split-brain-writes",
+    category: Category::DataRisk,
     explanation: "A master that is cut off keeps acknowledging writes, and drops them when it rejoins as a replica.",
     fix: "Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to the seconds of writes that you can lose.",
     confirm,

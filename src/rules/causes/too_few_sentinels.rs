@@ -2,7 +2,7 @@
 
 use crate::rules::{Facts, Rule, explanation::Explanation};
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "too-few-sentinels",
     explanation: "A failover needs a majority of all Sentinels. With one or two, the majority is all of them.",
     fix: "Run three Sentinels on different nodes.",

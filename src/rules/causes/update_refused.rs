@@ -5,7 +5,7 @@ use crate::{
     survival::result::SymptomKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "update-refused",
     explanation: "Some fields cannot change once an object exists, so manifests that work on a new cluster fail on yours.",
     fix: "Keep the old value, or create the object under a new name and move the data to it.",

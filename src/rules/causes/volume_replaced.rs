@@ -1,12 +1,14 @@
 //! A change gives Redis another volume.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::persistence::Storage,
+    verdicts::rule_ids,
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "volume-replaced",
+    id: rule_ids::VOLUME_REPLACED,
+    category: Category::DataLeftBehind,
     explanation: "The new pod mounts another claim, or none. The claims of a StatefulSet are named after it and its template, so a new \
         name means a new, empty claim.",
     fix: "Keep the old names, or mount the old claim with `claimName`. Otherwise stop the writers and copy the data to the new volume first.",

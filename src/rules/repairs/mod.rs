@@ -39,7 +39,7 @@ pub(crate) fn concerned<'r>(roles: &'r Roles, finding: &Finding) -> impl Iterato
 
 /// The edits that the finding's rule makes in these objects.
 pub(super) fn edits(set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
-    let (repair, set) = (Rule::all().find(|rule| rule.id == finding.id)?.repair?, &Index::of(set));
+    let (repair, set) = (Rule::with_id(&finding.id)?.repair?, &Index::of(set));
     let roles = &Roles::of_index(set);
     concerned(roles, finding).find_map(|redis| repair(&Facts { set, roles, redis, usage }, finding).filter(|edits| !edits.is_empty()))
 }

@@ -24,7 +24,7 @@ impl Proposal {
 /// Whether its rule has a repair and a report may show it. `--require` shows an observed hint.
 pub(super) fn is_advised(finding: &Finding) -> bool {
     let is_shown = !finding.is_hint || finding.basis == Basis::Observed;
-    is_shown && finding.severity != Severity::Untested && Rule::all().any(|rule| rule.id == finding.id && rule.repair.is_some())
+    is_shown && finding.severity != Severity::Untested && Rule::with_id(&finding.id).is_some_and(|rule| rule.repair.is_some())
 }
 
 /// Adds to the advice what the guard says of its repair.

@@ -3,13 +3,15 @@
 use super::{Change, Changes, Found, Turn};
 use crate::{
     survival::Event,
-    verdicts::finding::{Basis, Finding, Severity},
+    verdicts::{
+        finding::{Basis, Finding, Severity},
+        rule_ids::VOLUME_REPLACED,
+    },
 };
 use std::collections::BTreeSet;
 
 const NOT_TESTED: &str = "not-tested";
 const REMOVED: &str = "redis-removed";
-pub(crate) const VOLUME_REPLACED: &str = "volume-replaced";
 /// Ends an entry of [`Changes::undecided`] that [`VOLUME_REPLACED`] accepts.
 pub(crate) const UNLESS_MIGRATED: &str = "; migrate the data first";
 

@@ -7,7 +7,7 @@ mod races;
 use super::{
     BLOCKED, Ending, Guarantee, Outcome, Reported, Standing, Verdict,
     finding::{Basis, Finding, Gap, Severity},
-    survival,
+    rule_ids, survival,
 };
 use crate::{
     manifest::{
@@ -21,7 +21,8 @@ use crate::{
         observation::Reach,
     },
 };
-pub(crate) use accept::{UNLESS_MIGRATED, VOLUME_REPLACED};
+pub(crate) use accept::UNLESS_MIGRATED;
+pub(crate) use rule_ids::VOLUME_REPLACED;
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -266,7 +267,7 @@ impl Seen {
             Turn::Worse
                 if self.has(|traits| traits.replacement == Some(Replacement::Forced))
                     && self.errors.is_empty()
-                    && self.observed == ["pods-overlap"] =>
+                    && self.observed == [rule_ids::PODS_OVERLAP] =>
             {
                 Turn::AsBad
             }
@@ -326,7 +327,8 @@ impl Changes {
                     && old.is_some_and(|old| !old.errors.is_empty());
                 let turn = if turn == Turn::Worse && is_cured { Turn::Better } else { turn };
                 let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
-                let syncs_less = shows(&seen, "appendfsync-no") && old.is_some_and(|old| shows(old, "appendfsync-everysec"));
+                let syncs_less =
+                    shows(&seen, rule_ids::APPENDFSYNC_NO) && old.is_some_and(|old| shows(old, rule_ids::APPENDFSYNC_EVERYSEC));
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
                 let is_broken = |(key, works): (_, &bool)| !works && old.is_some_and(|old| old.connections.get(key) == Some(&true));
                 let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) { Turn::Worse } else { turn };
@@ -383,7 +385,7 @@ impl Changes {
             let is_bad = seen.for_use(seen.found).is_bad();
             let turn = match seen.found.rank() {
                 _ if seen.accepted => Turn::Accepted,
-                _ if seen.errors.iter().any(|id| !known.contains(&id) || id == "cause-unknown") || kept && is_bad => Turn::Worse,
+                _ if seen.errors.iter().any(|id| !known.contains(&id) || id == rule_ids::CAUSE_UNKNOWN) || kept && is_bad => Turn::Worse,
                 None => Turn::Unknown,
                 _ if seen.untested => Turn::Unknown,
                 _ if is_bad || !seen.errors.is_empty() => Turn::AsBad,

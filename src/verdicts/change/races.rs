@@ -1,13 +1,16 @@
 //! A difference that a race can cause counts only if it repeats.
 
 use super::{Change, Changes, Found, Turn};
-use crate::survival::{Event, Fate};
+use crate::{
+    survival::{Event, Fate},
+    verdicts::rule_ids,
+};
 
 impl Changes {
     /// The worse results of a system that timing may have decided. `is_single` says whether a subject has only one pod.
     pub(crate) fn possible_races(&self, system: &str, is_single: impl Fn(&str) -> bool) -> Vec<usize> {
         let may_race = |change: &Change| {
-            let overlaps = change.findings.iter().any(|index| self.findings[*index].finding.id == "pods-overlap");
+            let overlaps = change.findings.iter().any(|index| self.findings[*index].finding.id == rule_ids::PODS_OVERLAP);
             let has_run = !matches!(change.after, None | Some(Found::Fate(Fate::NotTried))) && !self.is_blocked(change);
             // These events are too costly to repeat, and `Seen::turn` knows their races.
             let is_at_a_limit = Event::from_words(&change.what).is_some_and(Event::is_on_request);

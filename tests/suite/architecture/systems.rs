@@ -19,7 +19,7 @@ fn id_prefix(system: &str) -> String {
 }
 
 /// The numbered lines of a file, without comments, items for tests and the examples of `--help`.
-fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut is_in_test = false;
     (1..).zip(text.lines().take_while(|line| *line != "mod tests {")).filter(move |(_, line)| {
         let is_test = is_in_test || *line == "#[cfg(test)]";

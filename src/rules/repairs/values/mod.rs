@@ -15,7 +15,11 @@ use crate::{
         names::{Kind, mentions},
     },
     manifest::{Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer},
-    rules::{Facts, check},
+    rules::{
+        Category, Facts, category,
+        causes::{empty_master_wipes_replicas, grace_period_too_short, out_of_memory},
+        check,
+    },
     verdicts::finding::{Finding, Severity},
 };
 use serde_json::Value;
@@ -25,8 +29,6 @@ use std::collections::BTreeSet;
 const MOST_GUESSES: usize = 16;
 /// How often values are confirmed if the templates of Redis depend on chance.
 const CONFIRMATIONS: usize = 8;
-/// The rules that ask for a claim.
-const ASK_FOR_CLAIM: [&str; 2] = ["data-on-no-volume", "data-on-temporary-volume"];
 
 /// Adds the values to the advice. Returns the line in the user's files that they change.
 pub(crate) async fn advise_values(facts: &Facts<'_>, releases: &Releases, finding: &mut Finding, redactor: &Redactor) -> Option<Place> {
@@ -78,10 +80,11 @@ async fn search(facts: &Facts<'_>, values: &InForce<'_>, finding: &Finding, sear
     let finding = &Finding { subject: finding.subject.replace(&applied.key().to_string(), &values.key.to_string()), ..finding.clone() };
     let unchanged = || Proposal { edits: Vec::new(), after: values.set.clone() };
     let Proposal { edits, after } = Proposal::of(&values.set, facts, finding).unwrap_or_else(unchanged);
-    let needs_claim = ASK_FOR_CLAIM.contains(&finding.id.as_str()) || finding.id == "empty-master-wipes-replicas" && !edits.is_empty();
+    let needs_claim =
+        category(&finding.id) == Category::NoVolume || finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty();
     let repaired = Rendering::of(after);
     let mut wanted = Wanted::of(&before, &repaired, before.redis(&values.key).filter(|_| needs_claim));
-    if finding.id == "out-of-memory" {
+    if finding.id == out_of_memory::RULE.id {
         wanted.spare_other_sizes(&before, &values.key);
     }
     let mut errors = &errors(facts, &before) | &errors(facts, &repaired);
@@ -184,7 +187,7 @@ impl Search<'_> {
 
     fn adds_no_error(&self, after: &Rendering) -> bool {
         // A claim uncovers what was lost with the pod anyway.
-        let is_uncovered = |id: &str| self.wanted.has_claim() && ["snapshot-only", "persistence-off"].contains(&id);
+        let is_uncovered = |id: &str| self.wanted.has_claim() && category(id) == Category::NoAppendOnlyFile;
         errors(self.facts, after).difference(&self.errors).all(|(id, _)| is_uncovered(id))
     }
 
@@ -203,7 +206,7 @@ impl Search<'_> {
         let (mut risks, mut preparations, key) = ([passed.risks, passed.other_data].concat(), passed.preparations, &self.values.key);
         let appends = |side: &Rendering| side.redis(key).is_some_and(|redis| redis.server.config.is_on("appendonly", false));
         if let Some(redis) = self.before.redis(key).filter(|_| !self.wanted.has_claim()) {
-            let saves = !redis.server.config.saves().is_empty() && self.finding.id != "grace-period-too-short";
+            let saves = !redis.server.config.saves().is_empty() && self.finding.id != grace_period_too_short::RULE.id;
             if !redis.data.volume.outlives_the_pod() {
                 risks.push("The upgrade replaces the pod, and no volume keeps its data. Copy the data first.".into());
             } else if !saves && !appends(&after) {

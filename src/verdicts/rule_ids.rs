@@ -1,0 +1,9 @@
+//! The ids of the rules that a verdict or a comparison must recognise. Those rules take their ids from here.
+//! Both also read stored reports, in which only the id says which rule made a finding.
+
+pub(crate) const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
+pub(crate) const APPENDFSYNC_NO: &str = "appendfsync-no";
+pub(crate) const CAUSE_UNKNOWN: &str = "cause-unknown";
+pub(crate) const PODS_OVERLAP: &str = "pods-overlap";
+pub(crate) const VOLUME_REPLACED: &str = "volume-replaced";
+pub(crate) const WORKER_NOT_TESTED: &str = "worker-not-tested";
