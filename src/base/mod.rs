@@ -1,7 +1,8 @@
-//! What every stage needs: waiting, time, secrets, trust and the checks of the host. It reads no manifest.
+//! What every stage needs: waiting, time, secrets, trust, product names and the checks of the host. It reads no manifest.
 
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
 pub(crate) mod host;
+pub(crate) mod products;
 pub(crate) mod redact;
 pub(crate) mod remedy;
 pub(crate) mod time;

@@ -6,6 +6,7 @@ mod object;
 mod redis;
 mod render;
 
+pub(crate) use crate::base::products::mentions_redis;
 pub use object::error::ManifestError;
 pub(crate) use object::{
     edit::{Edit, addressed},
@@ -19,7 +20,7 @@ pub(crate) use object::{
     meaning::meaning,
 };
 pub(crate) use redis::{
-    concern::{Concern, has_redis_below, mentions_redis},
+    concern::{Concern, has_redis_below},
     operator,
     relevant::left_alone,
     stand_in::{provisioners::gives_disks, values::words},

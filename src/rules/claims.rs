@@ -1,6 +1,7 @@
 //! Decides whether a claim is meant for the data of a Redis. Any other claim may hold the data of another program.
 
 use crate::{
+    base::products,
     manifest::{
         Object, Workload, is_built_in,
         json::{every_text, labels, list, text},
@@ -12,7 +13,6 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 const KIND: &str = "PersistentVolumeClaim";
-const SERVERS: [&str; 3] = ["redis", "valkey", "keydb"];
 /// Words of a name that say nothing about its owner.
 const NEUTRAL: [&str; 12] =
     ["", "data", "pv", "pvc", "claim", "volume", "vol", "storage", "disk", "persistent", "deployment", "statefulset"];
@@ -47,7 +47,7 @@ impl Facts<'_> {
     /// Whether a claim is named after this server's workload, or after the only Redis of the namespace.
     fn is_named_for(&self, server: &Server, claim: &str) -> bool {
         let key = &server.id.workload;
-        let (servers, owner): (BTreeSet<_>, BTreeSet<_>) = words(claim).into_iter().partition(|word| SERVERS.contains(word));
+        let (servers, owner): (BTreeSet<_>, BTreeSet<_>) = words(claim).into_iter().partition(|word| products::is_redis(word));
         let is_only_redis = || self.roles.redis.iter().filter(|redis| redis.server.id.workload.namespace == key.namespace).count() == 1;
         let is_alone =
             || self.workload(server).is_some_and(|workload| workload.containers().filter(|container| !container.init).count() == 1);

@@ -1,7 +1,7 @@
 //! Parses the address of a Redis: a URL, a list of hosts, or a .NET connection string.
 
 use super::settings::is_placeholder;
-use crate::base::redact::percent_decoded;
+use crate::base::{products, redact::percent_decoded};
 
 #[derive(Clone, Default, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
@@ -47,12 +47,14 @@ impl Address {
         let (scheme, rest) = url.split_once("://")?;
         let scheme = scheme.to_lowercase();
         let has = |words: &[&str]| scheme.split(['+', '-']).any(|word| words.contains(&word));
-        self.is_url = has(&["redis", "rediss", "valkey", "valkeys", "sentinel"]);
+        let has_tls_scheme =
+            scheme.split(['+', '-']).filter_map(|word| word.strip_suffix('s')).any(|word| products::SCHEMES.contains(&word));
+        self.is_url = has(&products::SCHEMES) || has_tls_scheme || has(&["sentinel"]);
         if has(&["socket", "unix"]) || !self.is_url && !has(&["tcp", "tls"]) {
             return None;
         }
         self.has_sentinels = has(&["sentinel"]);
-        self.tls = Some(has(&["rediss", "valkeys", "tls", "ssl"]));
+        self.tls = Some(has_tls_scheme || has(&["tls", "ssl"]));
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         if login.contains(['/', '?', '#']) && !is_placeholder(login) {

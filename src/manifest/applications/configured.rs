@@ -6,12 +6,13 @@ use super::{
     settings::{Setting, is_placeholder},
 };
 use crate::{
-    base::redact::names::{Kind, usual_words},
+    base::{
+        products,
+        redact::names::{Kind, usual_words},
+    },
     manifest::Source,
 };
 
-/// Names with one of these words are about a Redis.
-pub(super) const REDIS: [&str; 4] = ["redis", "valkey", "keydb", "dragonfly"];
 /// The last words of a name whose value is an address.
 const HOSTS: [&str; 18] = [
     "host",
@@ -72,7 +73,7 @@ fn is_no_host(value: &str) -> bool {
 /// How it is known that the application connects to this address.
 fn host_source(setting: &Setting, address: &Address) -> Source {
     let is_address = address.is_url
-        || address.hosts.iter().any(|(host, port)| port.is_some() || host.contains('.') || REDIS.iter().any(|word| host.contains(word)))
+        || address.hosts.iter().any(|(host, port)| port.is_some() || host.contains('.') || products::mentions_any_server(host))
         || setting.words.last().is_none_or(|last| !is_among(last, &["server", "servers", "node", "nodes", "configuration"]));
     setting.source.clone().max(Source::written_if(is_address, format!("{} is a host name", setting.name)))
 }
@@ -80,13 +81,13 @@ fn host_source(setting: &Setting, address: &Address) -> Source {
 /// Whether its name says that it holds the address of a Redis.
 pub(super) fn names_a_redis(setting: &Setting) -> bool {
     let is_address = setting.words.last().is_some_and(|last| is_among(last, &HOSTS)) || setting.has_word(&STRINGS[1..]);
-    is_address && setting.has_word(&REDIS) && !setting.has_word(&OTHERS)
+    is_address && setting.has_product_name() && !setting.has_word(&OTHERS)
 }
 
 pub(super) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
     let turns_it_off = |setting: &Setting| {
         setting.words.len() == 2
-            && setting.has_word(&REDIS)
+            && setting.has_product_name()
             && setting.has_word(&["enabled", "enable", "use"])
             && is_on(setting) == Some(false)
     };
@@ -101,7 +102,7 @@ impl<'s> Configured<'s> {
         let mut address = Address::parse(setting.value.as_deref()?)?;
         let has_port = |ports: &[u16]| address.hosts.iter().any(|(_, port)| port.is_some_and(|port| ports.contains(&port)));
         let is_redis = address.is_url || names_a_redis(setting) || has_port(&[6379, 26379]);
-        let is_address = setting.words.last().is_some_and(|last| is_among(last, &HOSTS) || is_among(last, &REDIS));
+        let is_address = setting.words.last().is_some_and(|last| is_among(last, &HOSTS) || products::is_any_server(last));
         if !is_redis && !is_address || address.hosts.iter().any(|(host, _)| is_no_host(host)) {
             return None;
         }

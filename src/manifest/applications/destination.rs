@@ -1,22 +1,25 @@
 //! Finds where a host name leads from a workload, as the DNS of Kubernetes or of Docker Compose would.
 
 use super::settings::is_placeholder;
-use crate::manifest::{
-    Index, Object, ObjectKey, Roles, Source, Workload, is_built_in,
-    object::{index::leads_to, json},
-    redis::{
-        roles::{Proxy, Redis, Server},
-        stand_in::nearly::is_nearly,
+use crate::{
+    base::products,
+    manifest::{
+        Index, Object, ObjectKey, Roles, Source, Workload, is_built_in,
+        object::{index::leads_to, json},
+        redis::{
+            roles::{Proxy, Redis, Server},
+            stand_in::nearly::is_nearly,
+        },
+        render::compose::{Dns, Lookup, is_loopback},
     },
-    render::compose::{Dns, Lookup, is_loopback},
 };
 use std::{
     cell::OnceCell,
     collections::{HashMap, HashSet},
 };
 
-/// The kinds of custom resources that create Services of a Redis.
-const MAKERS: [&str; 6] = ["redis", "valkey", "keydb", "dragonfly", "helm", "application"];
+/// The kinds of custom resources that create Services of a Redis, besides those that are named after a server.
+const MAKERS: [&str; 2] = ["helm", "application"];
 /// The assumption about a missing host that resembles no name of a Redis. It is dropped if no client reaches that Redis.
 pub(super) const NOT_ELSEWHERE: &str = "the application uses this host and no other files deploy it";
 
@@ -72,8 +75,10 @@ pub(super) struct Network<'s> {
 
 impl<'s> Network<'s> {
     pub(super) fn of(set: &'s Index<'s>, roles: &'s Roles, proxies: &'s [Proxy]) -> Self {
-        let is_maker =
-            |object: &&Object| !is_built_in(object.api_version()) && MAKERS.iter().any(|word| object.kind().to_lowercase().contains(word));
+        let is_maker = |object: &&Object| {
+            let names_maker = |kind: &str| products::mentions_any_server(kind) || MAKERS.iter().any(|word| kind.contains(word));
+            !is_built_in(object.api_version()) && names_maker(&object.kind().to_lowercase())
+        };
         let is_broker =
             |workload: &Workload<'_>| workload.containers().any(|container| json::text(container.json, "/image").contains("rabbitmq"));
         let mut network = Self {

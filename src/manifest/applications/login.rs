@@ -3,7 +3,7 @@
 use super::{
     Fault, FaultKind,
     client::{Client, has_hidden_settings},
-    configured::{Configured, REDIS},
+    configured::Configured,
     destination::Network,
     settings::{Setting, is_placeholder},
 };
@@ -88,7 +88,7 @@ pub(super) fn read(set: &Index<'_>, configured: &Configured<'_>, client: &Client
     let may_be_it = |setting: &&Setting| {
         let is_named = (setting.has_word(&passwords) || setting.name == "-a") && !matches!(setting.value.as_deref(), Some("" | "null"));
         let is_of_redis =
-            setting.has_word(&REDIS) || setting.has_word(&["rediscli", "cache", "queue", "broker"]) || setting.words.len() == 1;
+            setting.has_product_name() || setting.has_word(&["rediscli", "cache", "queue", "broker"]) || setting.words.len() == 1;
         is_named && is_of_redis
             || has_same_secret(setting)
             || setting.value.is_some() && server.is_some_and(|its| its.value == setting.value)

@@ -27,7 +27,7 @@ use super::{
     redis::roles::Redis,
     render::compose::{Development, Names},
 };
-use crate::base::redact::Redactor;
+use crate::base::{products, redact::Redactor};
 pub(crate) use connection::{Connection, Dial, Outdated, Via, is_for_readers};
 pub(crate) use fault::{Fault, FaultKind};
 pub(crate) use login::{Login, NEEDLESS_PASSWORD};
@@ -307,7 +307,8 @@ fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
     let mut text = format!("{}{}{}", container.json["image"], container.json["command"], container.json["args"]);
     text.extend(set.mounted_files(container).into_iter().map(|file| file.content).filter(|content| content.starts_with("#!")));
     container.image().family().is_some()
-        || ["redis-cli", "valkey-cli", "kubectl", "operator"].iter().any(|word| text.contains(word))
+        || products::mentions_redis_with(&text, "-cli")
+        || ["kubectl", "operator"].iter().any(|word| text.contains(word))
         || container.ports().iter().any(|port| [6379, 26379].contains(port))
 }
 

@@ -1,9 +1,12 @@
 //! Finds the init container or Job that copies a backup into the data directory of a Redis.
 
-use crate::manifest::{
-    Container, Index, Place, Workload,
-    object::json,
-    redis::roles::{Redis, Volume},
+use crate::{
+    base::products,
+    manifest::{
+        Container, Index, Place, Workload,
+        object::json,
+        redis::roles::{Redis, Volume},
+    },
 };
 use std::collections::HashMap;
 
@@ -75,7 +78,8 @@ fn in_container(set: &Index<'_>, redis: &Redis, container: &Container<'_>, volum
         let writes = |name: &&str| written(&script).any(|path| path == format!("{directory}/{name}"));
         let lower = script.to_lowercase();
         let converts = written(&script).any(|path| path.contains("appendonly"))
-            || ["redis-server ", "valkey-server ", "keydb-server ", "set appendonly"].iter().any(|words| lower.contains(words));
+            || products::mentions_redis_with(&lower, "-server ")
+            || lower.contains("set appendonly");
         Some(Restore { by: by.to_owned(), place, file: names.into_iter().find(writes)?.to_owned(), converts })
     })
 }

@@ -1,6 +1,9 @@
 //! The settings of one container as names and values: its variables, its arguments and its mounted config files.
 
-use crate::manifest::{Container, Index, ObjectKey, Place, Source, redis::job_libraries::DEPENDENCY_FILES, words};
+use crate::{
+    base::products,
+    manifest::{Container, Index, ObjectKey, Place, Source, redis::job_libraries::DEPENDENCY_FILES, words},
+};
 use std::collections::HashMap;
 
 /// Files with these endings are read as config files. Source code only has fallbacks.
@@ -33,6 +36,11 @@ impl Setting {
 
     pub(super) fn has_word(&self, words: &[&str]) -> bool {
         self.words.iter().any(|word| words.contains(&word.as_str()))
+    }
+
+    /// Whether a word of its name is that of Redis or of a server like it.
+    pub(super) fn has_product_name(&self) -> bool {
+        self.words.iter().any(|word| products::is_any_server(word))
     }
 
     /// The value, unless a part of it is filled in later.

@@ -1,15 +1,13 @@
 //! Infers what a Redis is used for, from its clients, its name and its own settings.
 
-use super::{
-    client::Client,
-    configured::{Configured, REDIS},
-    destination::Network,
-    settings::Setting,
-};
-use crate::manifest::{
-    ObjectKey, Place, Source,
-    redis::{job_libraries, job_libraries::JobLibrary, roles::Redis},
-    words,
+use super::{client::Client, configured::Configured, destination::Network, settings::Setting};
+use crate::{
+    base::products,
+    manifest::{
+        ObjectKey, Place, Source,
+        redis::{job_libraries, job_libraries::JobLibrary, roles::Redis},
+        words,
+    },
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -103,7 +101,7 @@ fn named(words: &[String]) -> Option<Use> {
 /// The last telling word decides: `page-cache` is a cache, and `jobs-portal-redis` is the Redis of a portal.
 fn called(name: &str) -> Option<Use> {
     let mut words = words(name);
-    words.retain(|word| !REDIS.contains(&word.as_str()) && !NEUTRAL.contains(&word.as_str()) && word.parse::<u32>().is_err());
+    words.retain(|word| !products::is_any_server(word) && !NEUTRAL.contains(&word.as_str()) && word.parse::<u32>().is_err());
     let kinds: Vec<Use> = words.rchunks(1).map_while(named).collect();
     kinds.first().copied().filter(|first| kinds.iter().all(|kind| kind == first))
 }
@@ -111,8 +109,7 @@ fn called(name: &str) -> Option<Use> {
 /// Whether a value is `redis`, its address, or a library that needs it.
 fn chooses_redis(setting: &Setting) -> bool {
     let words = words(setting.known().unwrap_or_default());
-    words.iter().any(|word| word == "sentinel" || REDIS.iter().any(|name| word.starts_with(name)))
-        || job_libraries::named_by(&words).is_some()
+    words.iter().any(|word| word == "sentinel" || products::starts_with_any_server(word)) || job_libraries::named_by(&words).is_some()
 }
 
 /// The use for which a setting such as `QUEUE_DRIVER` chooses a backend.

@@ -1,20 +1,20 @@
 //! What may be a deployment: the files that are loaded together, and the arguments that name them.
 
 use super::{Deployment, fingerprint};
-use crate::manifest::{
-    Index, ManifestError, ManifestSet, Object, Releases, Roles,
-    object::files,
-    redis::{
-        concern::{has_redis_below, mentions_redis},
-        untested::unknown_servers,
-    },
-    render::{
-        compose,
-        kustomization::Kustomization,
-        load::blocking,
-        plan::{Plan, is_chart},
-        release::{Release, chart_of_values},
-        sources::{sources, sources_of_plan},
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        Index, ManifestError, ManifestSet, Object, Releases, Roles,
+        object::files,
+        redis::{concern::has_redis_below, untested::unknown_servers},
+        render::{
+            compose,
+            kustomization::Kustomization,
+            load::blocking,
+            plan::{Plan, is_chart},
+            release::{Release, chart_of_values},
+            sources::{sources, sources_of_plan},
+        },
     },
 };
 use std::{

@@ -1,16 +1,16 @@
 //! Groups the plain manifests of a tree into candidates.
 
 use super::{Candidate, Kind, rendered::Rendered};
-use crate::manifest::{
-    Index, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
-    object::files,
-    redis::{
-        concern::{is_about_redis, mentions_redis},
-        untested,
-    },
-    render::{
-        plan::{Plan, hints_at_redis},
-        sources::declared,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        Index, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
+        object::files,
+        redis::{concern::is_about_redis, untested},
+        render::{
+            plan::{Plan, hints_at_redis},
+            sources::declared,
+        },
     },
 };
 use std::{

@@ -1,10 +1,12 @@
 //! Groups Compose files into projects.
 
 use super::Candidate;
-use crate::manifest::{
-    object::files,
-    redis::concern::mentions_redis,
-    render::{compose, compose::ServiceNames},
+use crate::{
+    base::products::mentions_any_server,
+    manifest::{
+        object::files,
+        render::{compose, compose::ServiceNames},
+    },
 };
 use std::{
     cmp::Reverse,
@@ -40,8 +42,7 @@ pub(super) fn candidates(found: &[PathBuf]) -> Vec<Candidate> {
     });
     let included: BTreeSet<PathBuf> = included.collect();
     let names_redis = |file: &PathBuf| {
-        files::is_manifest_name(file)
-            && files::read_text(file).is_ok_and(|text| mentions_redis(&text) || text.contains("6379") || text.contains("dragonfly"))
+        files::is_manifest_name(file) && files::read_text(file).is_ok_and(|text| mentions_any_server(&text) || text.contains("6379"))
     };
     let with_redis = projects.into_iter().filter(|(paths, sources)| sources.iter().any(names_redis) || compose::has_redis_image(paths));
     let candidates = with_redis.map(|(paths, _)| Candidate::of_compose(paths));

@@ -1,9 +1,12 @@
 //! Lists the files of a repository that may deploy something.
 
-use crate::manifest::{
-    ManifestError,
-    object::{files, files::Tree, git},
-    redis::concern::{is_of_tools, mentions_redis},
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        ManifestError,
+        object::{files, files::Tree, git},
+        redis::concern::is_of_tools,
+    },
 };
 use std::{
     cell::RefCell,

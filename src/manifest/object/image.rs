@@ -1,5 +1,6 @@
 //! Reads image references.
 
+use crate::base::products;
 use std::fmt;
 
 /// `redis` or `valkey-primary-1`, but not `redis-backup`.
@@ -8,7 +9,7 @@ pub(in crate::manifest) fn is_name_of_a_server(name: &str) -> bool {
         ["", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db", "store", "queue", "cluster"];
     let name = name.to_lowercase();
     let (servers, others): (Vec<&str>, Vec<&str>) =
-        name.split(|letter: char| !letter.is_ascii_alphabetic()).partition(|word| ["redis", "valkey", "keydb"].contains(word));
+        name.split(|letter: char| !letter.is_ascii_alphabetic()).partition(|word| products::is_redis(word));
     !servers.is_empty() && others.iter().all(|word| ROLES.contains(word))
 }
 
@@ -55,8 +56,6 @@ pub(crate) enum Family {
 
 /// Docker publishes its official images under these names: for all architectures, and for each.
 const OFFICIAL_OWNERS: [&str; 10] = ["library", "amd64", "arm32v5", "arm32v6", "arm32v7", "arm64v8", "i386", "ppc64le", "riscv64", "s390x"];
-/// Servers that speak the protocol of Redis and are configured differently.
-const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
 /// Programs that listen on the port of Redis and hold no data.
 const RELAYS: [&str; 9] = ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
 
@@ -93,7 +92,7 @@ impl ImageRef {
     }
 
     pub(in crate::manifest) fn is_other_server(&self) -> bool {
-        OTHER_SERVERS.contains(&self.base())
+        products::is_other_server(self.base())
     }
 
     pub(in crate::manifest) fn is_relay(&self) -> bool {

@@ -2,7 +2,10 @@
 
 use super::untested::is_of_an_operator;
 use crate::{
-    base::redact::names::{CREDENTIALS, holds},
+    base::{
+        products::{mentions_redis, mentions_redis_with},
+        redact::names::{CREDENTIALS, holds},
+    },
     manifest::{
         ManifestSet, Object, Roles, Workload, is_built_in,
         object::{
@@ -27,14 +30,6 @@ const SETTINGS: [&str; 8] =
     ["appendonly", "appendfsync", "dbfilename", "maxmemory", "maxmemory-policy", "replicaof", "requirepass", "sentinel"];
 /// Extensions of files from which other tools make manifests.
 const TEMPLATES: [&str; 9] = ["tf", "tfvars", "jsonnet", "libsonnet", "cue", "j2", "tpl", "tmpl", "gotmpl"];
-
-pub(crate) fn mentions_redis(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    // Every schema of a pod has the field `azureDisk`.
-    let is_other_word =
-        |at: usize| text[at..].starts_with("redistribut") || text[at..].starts_with("redisk") && text[..at].ends_with("azu");
-    ["redis", "valkey", "keydb"].iter().any(|name| text.contains(name) && text.match_indices(name).any(|(at, _)| !is_other_word(at)))
-}
 
 /// Whether a text may hold a declaration. It is quicker than parsing.
 pub(in crate::manifest) fn may_declare(text: &str) -> bool {
@@ -76,7 +71,7 @@ pub(in crate::manifest) fn is_about_redis(path: &Path, text: &str) -> bool {
     let names_one = |line: &str| {
         let line = line.trim_start_matches([' ', '\t', '\u{a0}', '-', '"']);
         let is_key = ["image", "name", "app", "kind", "metadata", "{", "spec"].iter().any(|key| line.starts_with(key));
-        is_key && mentions_redis(line) && !line.contains("REDIS_") || line.contains("redis-server") && !line.starts_with('#')
+        is_key && mentions_redis(line) && !line.contains("REDIS_") || mentions_redis_with(line, "-server") && !line.starts_with('#')
     };
     let is_named = mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
     let has_api = text.contains("apiVersion") || text.contains("metadata");
@@ -252,10 +247,5 @@ mod tests {
             let text = lines.join("\n") + "\n";
             prop_assert_eq!(Concern::of_text(Path::new(name), &text), Concern::of_text(Path::new(name), &format!("# note\n{text}")));
         }
-    }
-
-    #[test]
-    fn a_word_that_only_contains_the_name_is_no_mention() {
-        assert_eq!(["azureDisk", "Redistribution", "redisKey", "azureDisk: myredis"].map(mentions_redis), [false, false, true, true]);
     }
 }

@@ -1,9 +1,12 @@
 //! Finds what is a Redis, or may be one, and cannot run here, so that no report passes over it.
 
 use super::roles::{Redis, Unknown};
-use crate::manifest::{
-    ImageRef, Index, ManifestSet, Object, Place, Roles, Workload, is_built_in,
-    object::{image::is_name_of_a_server, json, pointer},
+use crate::{
+    base::products,
+    manifest::{
+        ImageRef, Index, ManifestSet, Object, Place, Roles, Workload, is_built_in,
+        object::{image::is_name_of_a_server, json, pointer},
+    },
 };
 use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
@@ -69,8 +72,8 @@ pub(in crate::manifest) fn is_of_an_operator(object: &Object) -> bool {
     if is_built_in(object.api_version()) {
         return false;
     }
-    let (kind, group) = (object.kind().to_lowercase(), object.group().to_lowercase());
-    let is_redis = ["redis", "valkey", "keydb", "dragonfly"].iter().any(|name| kind.contains(name) || group.contains(name));
+    let (kind, group) = (object.kind().to_lowercase(), object.group());
+    let is_redis = products::mentions_any_server(&kind) || products::mentions_any_server(group);
     is_redis && !["user", "backup", "restore", "acl"].iter().any(|word| kind.contains(word))
 }
 

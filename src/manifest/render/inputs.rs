@@ -5,9 +5,12 @@ use super::{
     release::{Listed, Release, SOURCE_IGNORE, is_helmfile, may_declare, of_kustomization},
     sources::declared,
 };
-use crate::manifest::{
-    object::{files, json, yaml},
-    redis::concern::{is_of_tools, mentions_redis},
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        object::{files, json, yaml},
+        redis::concern::is_of_tools,
+    },
 };
 use serde_json::Value;
 use std::{

@@ -1,10 +1,13 @@
 //! What is to be read for one manifest set: kustomizations, charts and plain files.
 
 use super::{helm, kustomization::Kustomization};
-use crate::manifest::{
-    ManifestError, ManifestSet,
-    object::{files, files::Tree},
-    redis::concern::{may_declare, mentions_redis},
+use crate::{
+    base::products::mentions_any_server,
+    manifest::{
+        ManifestError, ManifestSet,
+        object::{files, files::Tree},
+        redis::concern::may_declare,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -104,7 +107,7 @@ fn kustomizations(tree: &Tree) -> Result<(Vec<PathBuf>, BTreeSet<PathBuf>), Mani
 
 /// Whether a text names a Redis or declares something that may bring one. It is quicker than parsing.
 pub(in crate::manifest) fn hints_at_redis(text: &str) -> bool {
-    mentions_redis(text) || may_declare(text) || ["6379", "ragonfly", "helmCharts"].iter().any(|word| text.contains(word))
+    mentions_any_server(text) || may_declare(text) || ["6379", "helmCharts"].iter().any(|word| text.contains(word))
 }
 
 /// Whether rendering a folder may give a Redis. In doubt it may.

@@ -1,6 +1,7 @@
 //! SIGTERM does not reach Redis.
 
 use crate::{
+    base::products,
     manifest::{
         Edit, Place,
         roles::{Server, server_commands},
@@ -66,7 +67,8 @@ fn runs_as_child(log: &Log) -> Option<&str> {
 }
 
 fn start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
-    facts.mention(server, &["redis-server", "valkey-server"]).or_else(|| facts.field(server, "command"))
+    let start = facts.lines(server).into_iter().find(|(line, _)| products::mentions_redis_with(&line.to_lowercase(), "-server"));
+    start.map(|(_, place)| place).or_else(|| facts.field(server, "command"))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

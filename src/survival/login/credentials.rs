@@ -1,7 +1,10 @@
 //! Collects user names, passwords and key patterns, and orders the logins that are worth trying.
 
 use crate::{
-    base::redact::names::{Kind, holds},
+    base::{
+        products,
+        redact::names::{Kind, holds},
+    },
     manifest::roles::Config,
     survival::traffic::{Endpoint, Secret},
 };
@@ -83,7 +86,7 @@ impl Credentials {
         let (upper, trimmed) = (name.to_ascii_uppercase(), value.trim());
         for word in value.split(|letter: char| letter.is_whitespace() || "\"'".contains(letter)) {
             if let Some((scheme, rest)) = word.split_once("://")
-                && ["redis", "valkey", "sentinel"].iter().any(|known| scheme.contains(known))
+                && products::SCHEMES.iter().chain(&["sentinel"]).any(|known| scheme.contains(known))
                 && let Some((login, _)) = rest.rsplit_once('@')
                 && let Ok(url) = format!("redis://{login}@host").parse::<Endpoint>()
             {

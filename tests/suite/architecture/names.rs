@@ -39,3 +39,12 @@ fn no_code_tests_a_part_of_an_id() {
         assert!(found.is_empty(), "{found:?}: ask for the rule's category");
     }
 }
+
+#[test]
+fn only_one_module_lists_the_products() {
+    let lines: Vec<_> = lines().into_iter().map(|(location, line)| (location, line.to_lowercase())).collect();
+    for name in ["\"keydb", "\"redict", "\"dragonfly", "\"kvrocks"] {
+        let found = locations(&lines, name);
+        assert!(matches!(found[..], [only] if only.starts_with("src/base/products.rs:")), "{found:?}: ask src/base/products.rs");
+    }
+}

@@ -4,9 +4,12 @@ mod namespace;
 mod system;
 
 use super::{roles::ContainerId, stand_in::nearly::is_nearly};
-use crate::manifest::{
-    Index, ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in,
-    object::{index::leads_to, json::text, selector},
+use crate::{
+    base::products,
+    manifest::{
+        Index, ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in,
+        object::{index::leads_to, json::text, selector},
+    },
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -81,8 +84,7 @@ impl Index<'_> {
 
 /// Whether it is a Job with the tools of Redis, such as one that joins pods to a cluster; which pods may be known only when it runs.
 fn sets_redis_up(job: &Workload<'_>) -> bool {
-    job.object.kind() == "Job"
-        && job.containers().any(|container| ["redis", "valkey"].iter().any(|name| container.image().base().contains(name)))
+    job.object.kind() == "Job" && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
 /// One sentence about the unrelated objects, given the kind of each; `None` if there are none.

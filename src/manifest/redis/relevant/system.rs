@@ -1,7 +1,10 @@
 //! Finds the objects that the scenarios of a system do not need. They also use applications and runbooks, so more is kept than Redis needs.
 
 use super::Needed;
-use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::json::every_text};
+use crate::{
+    base::products,
+    manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::json::every_text},
+};
 use std::collections::BTreeSet;
 
 /// Kinds that start nothing, and that a runbook or a client may use by name.
@@ -62,7 +65,7 @@ impl ManifestSet {
 fn mentions_redis(workload: &Workload<'_>) -> bool {
     let mut texts = Vec::new();
     workload.containers().for_each(|container| every_text(container.json, &mut texts));
-    texts.iter().any(|text| text.to_lowercase().contains("redis"))
+    texts.iter().any(|text| products::mentions_redis(text))
 }
 
 #[cfg(test)]
@@ -76,11 +79,14 @@ mod tests {
         )
     }
 
-    #[test]
-    fn clients_named_applications_and_their_backends_are_related() {
+    #[rstest::rstest]
+    fn clients_named_applications_and_their_backends_are_related(#[values("REDIS_URL", "VALKEY_URL", "KEYDB_URL")] variable: &str) {
         let text = [
             application("redis", ""),
-            application("client", "env: [{ name: REDIS_URL, valueFrom: { secretKeyRef: { name: outside, key: url } } }]"),
+            application(
+                "client",
+                &"env: [{ name: NAME, valueFrom: { secretKeyRef: { name: outside, key: url } } }]".replace("NAME", variable),
+            ),
             application("server", "env: [{ name: DATABASE, value: 'postgres://db:5432' }]"),
             application("db", ""),
             application("blog", ""),

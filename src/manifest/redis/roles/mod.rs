@@ -19,7 +19,10 @@ mod service_links;
 mod tls;
 mod unresolved;
 
-use crate::manifest::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard, on_all_cores};
+use crate::{
+    base::products,
+    manifest::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard, on_all_cores},
+};
 pub use around::ServicePort;
 pub use clients::Address;
 pub use conf::{Config, Setting, Unknown, bytes};
@@ -277,7 +280,7 @@ impl ContainerId {
 /// The port of an exporter of Redis metrics; `None` for other containers.
 fn exporter_port(container: &Container<'_>) -> Option<u16> {
     let base = container.image().base().replace('_', "-");
-    let by_name = base.contains("exporter") && (base.contains("redis") || base.contains("valkey"));
+    let by_name = base.contains("exporter") && products::mentions_redis(&base);
     if by_name {
         return Some(container.ports().first().copied().unwrap_or(9121));
     }

@@ -10,9 +10,12 @@ use super::{
     service_links::ServiceLinks,
     unresolved::unknown,
 };
-use crate::manifest::{
-    Container, Place, expand_within,
-    object::{guard::Guard, image::is_name_of_a_server},
+use crate::{
+    base::products,
+    manifest::{
+        Container, Place, expand_within,
+        object::{guard::Guard, image::is_name_of_a_server},
+    },
 };
 
 /// A container's start.
@@ -34,31 +37,21 @@ pub(super) struct Start {
 /// Whether a container's image is Redis or one of its forks: by the last part of its name, or by two of these: a word in the name of the
 /// image or the container, the port, and an option of Redis.
 fn is_redis_image(container: &Container<'_>) -> bool {
-    const NAMES: &[&str] = &[
-        "redis",
-        "redis-stack",
-        "redis-stack-server",
-        "redis-cluster",
-        "rejson",
-        "valkey",
-        "valkey-bundle",
-        "valkey-cluster",
-        "keydb",
-        "redict",
-    ];
+    const EDITIONS: &[&str] = &["redis-stack", "redis-stack-server", "redis-cluster", "rejson", "valkey-bundle", "valkey-cluster"];
     const OTHERS: &[&str] = &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
     const OPTIONS: &[&str] = &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
     let image = container.image();
     let words: Vec<&str> = [image.base(), container.name()].into_iter().flat_map(|name| name.split(['-', '_'])).collect();
     let is_other = OTHERS.iter().any(|other| words.contains(other)) || image.is_relay() || image.is_other_server();
     let signs = [
-        ["redis", "valkey", "keydb"].iter().any(|name| words.contains(name)),
+        words.iter().any(|word| products::is_redis(word)),
         container.ports().iter().any(|port| [6379, 26379].contains(port)),
         container
             .items("args")
             .any(|(_, word)| word.as_str().and_then(|word| word.split(' ').next()).is_some_and(|word| OPTIONS.contains(&word))),
     ];
-    NAMES.contains(&image.base()) || is_sentinel_image(image.base()) || !is_other && signs.into_iter().filter(|sign| *sign).count() >= 2
+    let is_known = products::is_redis(image.base()) || EDITIONS.contains(&image.base()) || is_sentinel_image(image.base());
+    is_known || !is_other && signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
 /// Whether a container that starts what its image says is a Sentinel.
@@ -68,7 +61,7 @@ fn is_sentinel_by_image(container: &Container<'_>) -> bool {
 }
 
 fn is_sentinel_image(base: &str) -> bool {
-    matches!(base, "redis-sentinel" | "valkey-sentinel")
+    products::is_redis_with(base, "-sentinel")
 }
 
 /// Whether the image may set variables of its own that a script asks for: that of the official ones is known, and sets none that matter.

@@ -1,7 +1,10 @@
 //! What stands in an entry that no file holds: the address of the set's own Redis where its name asks for one, else a random word.
 
 use crate::{
-    base::redact::names::{Kind, usual_words},
+    base::{
+        products,
+        redact::names::{Kind, usual_words},
+    },
     manifest::{ManifestSet, ObjectKey, Roles, redis::roles::ServicePort},
 };
 use std::{
@@ -34,9 +37,8 @@ pub(super) enum Meaning {
     Word,
 }
 
-/// Systems whose addresses are those of a Redis.
-const OURS: &[&str] =
-    &["REDIS", "VALKEY", "KEYDB", "CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
+/// Other systems whose addresses are those of a Redis.
+const OURS: &[&str] = &["CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
 
 /// What an entry means, by its own name and that of the variable that it goes into.
 pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
@@ -61,7 +63,7 @@ pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
             found = meaning;
         }
     }
-    let is_ours = others.is_empty() || others.iter().any(|word| OURS.contains(&word.as_str()));
+    let is_ours = others.is_empty() || others.iter().any(|word| products::is_redis(&word.to_lowercase()) || OURS.contains(&word.as_str()));
     let of_logins = [usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]), vec!["user", "username"]].concat();
     let is_secret = others.iter().any(|word| of_logins.contains(&word.to_lowercase().as_str()));
     if is_ours && !is_secret { found } else { Meaning::Word }

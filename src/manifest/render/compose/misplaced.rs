@@ -1,13 +1,16 @@
 //! Finds the volume that a service mounts for its data while Redis writes elsewhere.
 
 use super::{Project, service::POD, storage::MOUNTS, unset::Usage, written::File};
-use crate::manifest::{
-    Edit, Object, Place,
-    object::{
-        json::{list, map, text},
-        pointer,
+use crate::{
+    base::products,
+    manifest::{
+        Edit, Object, Place,
+        object::{
+            json::{list, map, text},
+            pointer,
+        },
+        redis::roles::{Redis, Volume},
     },
-    redis::roles::{Redis, Volume},
 };
 use serde_json::Value;
 use std::path::Path;
@@ -43,7 +46,7 @@ impl Project {
     /// A named volume is, unless something shows another purpose. A folder of the host must also look like a data directory.
     fn is_meant_for_data(&self, name: &str, mount: &Value, redis: &Redis) -> bool {
         let (service, source, target) = (&self.model["services"][name], text(mount, "/source"), text(mount, "/target"));
-        let looks_like_data = words(target).last().is_some_and(|word| ["data", "db", "redis", "valkey"].contains(&word));
+        let looks_like_data = words(target).last().is_some_and(|word| ["data", "db"].contains(&word) || products::is_redis(word));
         let is_for_others = |word: &str| Volume::OTHER_FILES.contains(&word) && words(name).all(|own| own != word);
         let mut files = FILE_SETTINGS.iter().flat_map(|setting| redis.server.config.settings(setting)).flat_map(|setting| &setting.values);
         let is_used = files.any(|file| Path::new(&redis.data.dir).join(file).starts_with(target))

@@ -35,7 +35,7 @@ use self::{
     written::{File, Written},
 };
 use crate::{
-    base::trust,
+    base::{products, trust},
     manifest::{
         Edit, Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
@@ -208,9 +208,7 @@ impl Project {
     /// Whether something other than its image suggests that a service is a Redis.
     fn looks_like_redis(&self, name: &str, service: &Value) -> bool {
         let mut ports = ["/ports", "/expose"].into_iter().flat_map(|field| list(service, field)).flat_map(Port::all);
-        let starts_one = ["redis-server", "valkey-server"]
-            .iter()
-            .any(|program| format!("{}{}", service["command"], service["entrypoint"]).contains(program));
+        let starts_one = products::mentions_redis_with(&format!("{}{}", service["command"], service["entrypoint"]), "-server");
         is_name_of_a_server(name) || starts_one || self.redis_build(service).is_some() || ports.any(|port| port.target == 6379)
     }
 

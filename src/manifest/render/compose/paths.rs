@@ -7,13 +7,13 @@ use super::{
     written::File,
 };
 use crate::{
-    base::trust,
+    base::{products::mentions_redis, trust},
     manifest::{
         object::{
             files,
             json::{list, map, text},
         },
-        redis::concern::{is_compose, is_redis_service, mentions_redis},
+        redis::concern::{is_compose, is_redis_service},
         render::release::is_values_file,
     },
 };

@@ -1,10 +1,12 @@
 //! Sets aside the services that cannot be read in full, so that no rule judges half of one.
 
 use super::{Project, Remarks, command::Command, service::memory_limit, unset::Usage};
-use crate::manifest::{
-    ImageRef, Place, Untested,
-    object::json::{list, map, text},
-    redis::concern::mentions_redis,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        ImageRef, Place, Untested,
+        object::json::{list, map, text},
+    },
 };
 use serde_json::Value;
 

@@ -5,13 +5,16 @@ use super::{
     merge::merge,
     variables::{Variables, interpolate, lookup, strings_mut},
 };
-use crate::manifest::{
-    object::{
-        guard::{Cost, Guard},
-        json::{list, map, text},
-        pointer,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        object::{
+            guard::{Cost, Guard},
+            json::{list, map, text},
+            pointer,
+        },
+        redis::concern::{is_password, is_redis_service},
     },
-    redis::concern::{is_password, is_redis_service, mentions_redis},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};

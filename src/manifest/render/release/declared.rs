@@ -4,11 +4,14 @@ use super::{
     Folder, Release, SOURCE_IGNORE, Source, argo, flux, helmfile, ownership, repository,
     values::{RENDER_IT, Values},
 };
-use crate::manifest::{
-    Object, Place,
-    object::{files, json, meaning::meaning},
-    redis::concern::{below_redis, mentions_redis},
-    render::helm,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        Object, Place,
+        object::{files, json, meaning::meaning},
+        redis::concern::below_redis,
+        render::helm,
+    },
 };
 use sha2::{Digest as _, Sha256};
 use std::{

@@ -6,7 +6,10 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    base::redact::names::{Kind, holds},
+    base::{
+        products::mentions_redis,
+        redact::names::{Kind, holds},
+    },
     manifest::{
         Object,
         object::{
@@ -14,7 +17,6 @@ use crate::{
             json::{list, text},
             pointer,
         },
-        redis::concern::mentions_redis,
         render::overlay::Overlay,
     },
 };

@@ -1,18 +1,21 @@
 //! A folder that Flux or Argo CD applies: which of its files count, and what the declaration changes.
 
 use super::{render::default_namespace, source_ignore, variables::Variables};
-use crate::manifest::{
-    ManifestError, Object,
-    object::{
-        files,
-        json::{list, text},
-        pointer,
-    },
-    redis::concern::{is_of_tools, mentions_redis},
-    render::{
-        kustomization::Kustomization,
-        overlay::Overlay,
-        plan::{Plan, may_lead_to_redis},
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        ManifestError, Object,
+        object::{
+            files,
+            json::{list, text},
+            pointer,
+        },
+        redis::concern::is_of_tools,
+        render::{
+            kustomization::Kustomization,
+            overlay::Overlay,
+            plan::{Plan, may_lead_to_redis},
+        },
     },
 };
 use serde_json::{Value, json};

@@ -4,14 +4,16 @@ use super::{
     Declared, Installs, Release, Remote, Source,
     values::{self, Set, Values},
 };
-use crate::manifest::{
-    Object, Place,
-    object::{
-        files,
-        json::{has, list, text},
-        yaml,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        Object, Place,
+        object::{
+            files,
+            json::{has, list, text},
+            yaml,
+        },
     },
-    redis::concern::mentions_redis,
 };
 use serde_json::Value;
 use std::{

@@ -4,10 +4,13 @@
 mod tests;
 
 use super::risk;
-use crate::manifest::{
-    Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
-    applications::is_for_readers,
-    roles::{Redis, Server},
+use crate::{
+    base::products,
+    manifest::{
+        Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+        applications::is_for_readers,
+        roles::{Redis, Server},
+    },
 };
 use std::collections::BTreeSet;
 
@@ -15,8 +18,6 @@ use std::collections::BTreeSet;
 const LOGIN: [&str; 7] = ["requirepass", "user", "aclfile", "tls-port", "tls-auth-clients", "protected-mode", "bind"];
 /// The kinds that a repair may add.
 const ADDED: [&str; 2] = ["PersistentVolumeClaim", "ConfigMap"];
-/// Files that only a server reads, unless another container names them.
-const CONFIG_FILES: [&str; 3] = ["/redis.conf", "/valkey.conf", "/sentinel.conf"];
 
 /// What is to be said of a repair that passes.
 #[derive(Debug, Default)]
@@ -194,7 +195,8 @@ impl Side<'_> {
         // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a file to read it.
         let is_sidecar = self.roles.servers().any(|server| server.id.workload == container.workload.object.key());
         let start = ["command", "args", "env"].map(|field| container.json[field].to_string()).concat();
-        let is_shared = |path: &String| is_sidecar || CONFIG_FILES.iter().any(|name| path.ends_with(name));
+        let is_config = |name: &str| name == "sentinel.conf" || products::is_redis_with(name, ".conf");
+        let is_shared = |path: &String| is_sidecar || path.rsplit_once('/').is_some_and(|(_, name)| is_config(name));
         let is_read = |path: &String| server.is_none() && (!is_shared(path) || start.contains(path));
         let files: Vec<String> =
             self.set.mounted_files(container).into_iter().filter(|file| is_read(&file.path)).map(|file| file.content).collect();

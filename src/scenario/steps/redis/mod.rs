@@ -5,7 +5,10 @@ pub(super) mod sentinels;
 pub(super) mod settings;
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        products,
+        wait::{Look, Until},
+    },
     manifest::{json, roles::Data},
     scenario::steps::{
         Failure, Step, World,
@@ -295,7 +298,7 @@ async fn process_status(world: &mut World) -> Step<String> {
 fn only_redis(all: &str) -> Result<String, String> {
     let statuses = || all.split("Name:\t").skip(1).map(|status| (status.lines().next().unwrap_or_default(), status));
     // While it saves, Redis has a child with the same name. The first one is the server.
-    let server = statuses().find(|(name, _)| matches!(*name, "redis-server" | "valkey-server" | "keydb-server"));
+    let server = statuses().find(|(name, _)| products::is_redis_with(name, "-server"));
     let names = || statuses().map(|(name, _)| name).collect::<Vec<_>>().join(", ");
     server.map(|(_, status)| status.to_owned()).ok_or_else(|| format!("no process is a Redis server, there are {}", names()))
 }

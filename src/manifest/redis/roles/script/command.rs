@@ -1,7 +1,7 @@
 //! What the commands of start scripts do, as far as it decides on a server.
 
 use super::{Launch, Parts, Reader, Runs, Word, assigned, is_name, is_open, output, shown, unknown};
-use crate::manifest::Place;
+use crate::{base::products, manifest::Place};
 
 /// Programs that start the one that they are given, with the number of words before it that are no options: a user, a time.
 const STARTERS: &[(&str, usize)] = &[
@@ -211,8 +211,8 @@ fn started(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
 /// The server that a program is.
 pub(super) fn kind(program: &str) -> Option<Runs> {
     match program.rsplit('/').next().unwrap_or(program) {
-        "redis-server" | "valkey-server" | "keydb-server" | "redis-stack-server" | "redict-server" => Some(Runs::Redis),
-        "redis-sentinel" | "valkey-sentinel" | "redict-sentinel" => Some(Runs::Sentinel),
+        name if products::is_redis_with(name, "-server") || name == "redis-stack-server" => Some(Runs::Redis),
+        name if products::is_redis_with(name, "-sentinel") => Some(Runs::Sentinel),
         _ => None,
     }
 }

@@ -3,15 +3,18 @@
 mod expression;
 mod unresolved;
 
-use crate::manifest::{
-    Object,
-    object::{
-        guard::{Guard, Refused},
-        json,
-        json::{map, text},
-        pointer, yaml,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        Object,
+        object::{
+            guard::{Guard, Refused},
+            json,
+            json::{map, text},
+            pointer, yaml,
+        },
+        redis::concern::is_password,
     },
-    redis::concern::{is_password, mentions_redis},
 };
 use serde_json::Value;
 use std::collections::BTreeMap;

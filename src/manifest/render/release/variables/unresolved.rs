@@ -1,10 +1,12 @@
 //! Keeps a Redis from being tested with a reference to a Flux variable in the place of its value.
 
 use super::Unknown;
-use crate::manifest::{
-    Index, ManifestSet, Object, Place, Roles,
-    object::{json, pointer},
-    redis::concern::mentions_redis,
+use crate::{
+    base::products::mentions_redis,
+    manifest::{
+        Index, ManifestSet, Object, Place, Roles,
+        object::{json, pointer},
+    },
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

@@ -12,6 +12,7 @@ use super::{
     volumes::{self, Volume},
 };
 use crate::{
+    base::products,
     manifest::{Quantity, expand_within, guard::Guard},
     targets::image::Image,
 };
@@ -179,8 +180,8 @@ fn resolver(pod: &Value) -> String {
 fn exec_as_busybox_does(command: &mut [String]) {
     let [.., shell, flags, script] = command else { return };
     let line = script.trim().replace("\\\n", " ");
-    let is_one_server =
-        ["redis-server", "valkey-server"].iter().any(|server| line.starts_with(server)) && !line.contains([';', '&', '|', '\n']);
+    let is_one_server = line.split_whitespace().next().is_some_and(|program| products::is_redis_with(program, "-server"))
+        && !line.contains([';', '&', '|', '\n']);
     if shell.rsplit('/').next() == Some("sh") && flags.starts_with('-') && flags.ends_with('c') && is_one_server {
         *script = format!("exec {}", script.trim_start());
     }

@@ -1,0 +1,87 @@
+//! The names of Redis and of the products that can take its place. No other module lists them.
+
+/// Redis and its forks. They share its settings, and name their programs alike: `valkey-server`, `keydb-cli`.
+const FORKS: [&str; 4] = ["redis", "valkey", "keydb", "redict"];
+/// Servers that speak the protocol of Redis and are configured differently.
+const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
+/// The URL schemes of client libraries. With an `s` at the end they mean TLS.
+pub(crate) const SCHEMES: [&str; 2] = ["redis", "valkey"];
+/// Words that contain a name by chance. Every schema of a pod has the field `azureDisk`.
+const LOOKALIKES: [&str; 3] = ["azuredisk", "predict", "redistribut"];
+
+/// Whether a lower-case word is the name of Redis or of a fork.
+pub(crate) fn is_redis(word: &str) -> bool {
+    FORKS.contains(&word)
+}
+
+pub(crate) fn is_other_server(word: &str) -> bool {
+    OTHER_SERVERS.contains(&word)
+}
+
+/// Whether a lower-case word is the name of any server that a client of Redis can use.
+pub(crate) fn is_any_server(word: &str) -> bool {
+    is_redis(word) || is_other_server(word)
+}
+
+pub(crate) fn starts_with_any_server(word: &str) -> bool {
+    FORKS.iter().chain(&OTHER_SERVERS).any(|name| word.starts_with(name))
+}
+
+/// Whether a text contains the name of Redis or of a fork, in any case.
+pub(crate) fn mentions_redis(text: &str) -> bool {
+    mentions(text, FORKS.iter())
+}
+
+pub(crate) fn mentions_any_server(text: &str) -> bool {
+    mentions(text, FORKS.iter().chain(&OTHER_SERVERS))
+}
+
+fn mentions<'a>(text: &str, mut names: impl Iterator<Item = &'a &'a str>) -> bool {
+    let text = text.to_ascii_lowercase();
+    let is_lookalike = |name: &str, at: usize| {
+        let mut splits = LOOKALIKES.iter().filter_map(|word| word.find(name).map(|start| word.split_at(start)));
+        splits.any(|(before, rest)| text[..at].ends_with(before) && text[at..].starts_with(rest))
+    };
+    names.any(|name| text.contains(name) && text.match_indices(name).any(|(at, _)| !is_lookalike(name, at)))
+}
+
+/// Whether a name is that of Redis or of a fork with this suffix, as `valkey-server` is with `-server`.
+pub(crate) fn is_redis_with(name: &str, suffix: &str) -> bool {
+    name.strip_suffix(suffix).is_some_and(is_redis)
+}
+
+/// Whether a text contains such a name.
+pub(crate) fn mentions_redis_with(text: &str, suffix: &str) -> bool {
+    text.match_indices(suffix).any(|(at, _)| FORKS.iter().any(|name| text[..at].ends_with(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case("azureDisk", false)]
+    #[case("Redistribution", false)]
+    #[case("model-prediction", false)]
+    #[case("dragonfly", false)]
+    #[case("redisKey", true)]
+    #[case("azureDisk: myredis", true)]
+    #[case("VALKEY_URL", true)]
+    #[case("predictor uses redict", true)]
+    fn a_word_that_only_contains_the_name_is_no_mention(#[case] text: &str, #[case] expected: bool) {
+        assert_eq!(mentions_redis(text), expected);
+    }
+
+    #[rstest]
+    fn every_fork_has_the_programs_of_redis(#[values("redis", "valkey", "keydb", "redict")] fork: &str) {
+        assert!(is_redis_with(&format!("{fork}-server"), "-server") && !is_redis_with(&format!("{fork}-cli"), "-server"));
+        assert!(mentions_redis_with(&format!("api-cli && /bin/{fork}-cli ping"), "-cli"));
+        assert!(!mentions_redis_with(&format!("api-cli {fork}"), "-cli"));
+    }
+
+    #[rstest]
+    fn another_server_is_no_fork(#[values("dragonfly", "garnet", "kvrocks", "pikiwidb")] name: &str) {
+        assert!(is_any_server(name) && mentions_any_server(&name.to_uppercase()) && !is_redis(name));
+    }
+}
