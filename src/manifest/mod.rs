@@ -13,7 +13,7 @@ pub(crate) use object::{
     encoding::decode,
     expand::expand_within,
     fact::Source,
-    files::{glob, is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative},
+    files::{is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative},
     guard,
     image::Family,
     index::Index,

@@ -170,16 +170,6 @@ pub(crate) fn on_all_cores<'i, T: Sync, R: Send>(items: &'i [T], work: impl Fn(&
     results.into_iter().flatten().collect()
 }
 
-/// `*` stands for any text.
-pub(crate) fn glob(pattern: &str, text: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == text,
-        Some((start, rest)) => text
-            .strip_prefix(start)
-            .is_some_and(|left| (0..=left.len()).filter(|at| left.is_char_boundary(*at)).any(|at| glob(rest, &left[at..]))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

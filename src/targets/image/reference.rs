@@ -1,6 +1,9 @@
 //! Which image a reference means: the official Redis, or what a user's pattern names; and what an image of ours is called.
 
-use crate::manifest::{Family, ImageRef, glob};
+use crate::{
+    base::glob::Glob,
+    manifest::{Family, ImageRef},
+};
 
 /// The repository as people write it: without the `library/` of Docker's own registry and of its mirror at Amazon.
 pub(super) fn repository(image: &ImageRef) -> &str {
@@ -63,7 +66,8 @@ pub(super) fn fits(image: &ImageRef, pattern: &str) -> bool {
         repository.to_owned(),
         format!("{registry}/{repository}"),
     ];
-    names.iter().any(|name| glob(pattern, name))
+    let pattern = Glob::stars(pattern);
+    names.iter().any(|name| pattern.matches(name))
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! Files that a container finds at its start: mounted ones, and those that scripts have written.
 
 use super::mounted::{self, File};
-use crate::manifest::{Container, Place, object::guard::Guard};
+use crate::{
+    base::glob::Glob,
+    manifest::{Container, Place, object::guard::Guard},
+};
 use std::collections::BTreeMap;
 
 /// Parts of a file or of what a command prints, each with the place of the line above its first.
@@ -22,7 +25,8 @@ impl Disk<'_> {
     /// The file at a path, or all that a pattern such as `/etc/redis/*.conf` stands for, in alphabetical order.
     pub(super) fn open(&self, path: &str) -> Option<Parts> {
         if path.contains(['*', '?']) {
-            let mut paths: Vec<&str> = self.mounted.iter().map(|file| file.path.as_str()).filter(|file| fits(path, file)).collect();
+            let pattern = Glob::shell(path);
+            let mut paths: Vec<&str> = self.mounted.iter().map(|file| file.path.as_str()).filter(|file| pattern.matches(file)).collect();
             paths.sort_unstable();
             return Some(paths.into_iter().filter_map(|path| self.file(path)).flatten().collect());
         }
@@ -67,43 +71,5 @@ impl Disk<'_> {
             Some((volume, _, within)) => format!("volume {volume}: {within}"),
             None => format!("{}: {path}", container.pointer),
         }
-    }
-}
-
-/// Whether a path is what a pattern stands for; neither `*` nor `?` stands for a slash.
-fn fits(pattern: &str, path: &str) -> bool {
-    let (pattern, path): (Vec<char>, Vec<char>) = (pattern.chars().collect(), path.chars().collect());
-    // The place to go back to: the last star, and what it stands for ends one letter later each time.
-    let (mut at, mut read, mut star) = (0, 0, None);
-    while read < path.len() {
-        match (pattern.get(at), star) {
-            (Some('*'), _) => {
-                star = Some((at, read));
-                at += 1;
-            }
-            (Some(letter), _) if *letter == path[read] || (*letter == '?' && path[read] != '/') => (at, read) = (at + 1, read + 1),
-            (_, Some((begin, end))) if path[end] != '/' => {
-                star = Some((begin, end + 1));
-                (at, read) = (begin + 1, end + 1);
-            }
-            _ => return false,
-        }
-    }
-    pattern[at..].iter().all(|letter| *letter == '*')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use rstest::rstest;
-
-    #[rstest]
-    #[case("/etc/redis/*.conf", "/etc/redis/a.conf", true)]
-    #[case("/etc/*.conf", "/etc/redis/a.conf", false)]
-    #[case("/etc/?.conf", "/etc/a.conf", true)]
-    #[case("/etc/?.conf", "/etc/ab.conf", false)]
-    #[case("*", "", true)]
-    fn a_pattern_stands_for_files_of_its_folder(#[case] pattern: &str, #[case] path: &str, #[case] expected: bool) {
-        assert_eq!(fits(pattern, path), expected);
     }
 }

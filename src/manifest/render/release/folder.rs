@@ -1,8 +1,8 @@
 //! A folder that Flux or Argo CD applies: which of its files count, and what the declaration changes.
 
-use super::{render::default_namespace, source_ignore, variables::Variables};
+use super::{render::default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
-    base::products::mentions_redis,
+    base::{glob::Glob, products::mentions_redis},
     manifest::{
         ManifestError, Object,
         object::{
@@ -80,26 +80,31 @@ impl Folder {
             return Ok(Plan { files: vec![path], ..Plan::default() });
         }
         let is_built = |folder: &Path| files::kustomization_in(folder).is_some() || folder.join("Chart.yaml").is_file();
+        let filters = ["include", "exclude"].map(|field| self.filter(field));
         let mut tree = files::walk_into(&path, |below, is_folder| {
             !is_of_tools(&below.file_name().unwrap_or_default().to_string_lossy())
-                && (is_folder || self.applies(below))
+                && (is_folder || self.applies(below, &filters))
                 && !below.parent().is_some_and(is_built)
         })?;
         let is_component = |folder: &Path| matches!(Kustomization::read(folder), Ok(Some(own)) if own.object.kind() == "Component");
-        tree.kustomizations.retain(|folder| self.tool == Tool::Flux && !is_component(folder) && !source_ignore::ignores(folder));
-        tree.files.retain(|file| self.tool != Tool::Flux || !source_ignore::ignores(file));
+        let mut source = SourceIgnore::default();
+        tree.kustomizations.retain(|folder| self.tool == Tool::Flux && !is_component(folder) && !source.ignores(folder));
+        tree.files.retain(|file| self.tool != Tool::Flux || !source.ignores(file));
         Ok(Plan { kustomizations: tree.kustomizations, files: tree.files, ..Plan::default() })
     }
 
-    fn applies(&self, file: &Path) -> bool {
+    /// Argo CD's `include` or `exclude`.
+    fn filter(&self, field: &str) -> Option<Glob> {
+        let Tool::ArgoCd(directory) = &self.tool else { return None };
+        directory[field].as_str().filter(|pattern| !pattern.is_empty()).map(Glob::argo)
+    }
+
+    fn applies(&self, file: &Path, filters: &[Option<Glob>; 2]) -> bool {
         let Tool::ArgoCd(directory) = &self.tool else { return file.extension().is_some_and(|end| end == "yaml" || end == "yml") };
         let file = files::normal(file);
         let below = file.strip_prefix(&self.path).unwrap_or(&file).to_string_lossy();
-        let matches = |field: &str| {
-            let patterns = directory[field].as_str().filter(|patterns| !patterns.is_empty())?;
-            Some(patterns.trim_matches(['{', '}']).split(',').any(|pattern| files::glob(pattern, &below)))
-        };
-        (directory["recurse"] == true || !below.contains('/')) && matches("include") != Some(false) && matches("exclude") != Some(true)
+        let [include, exclude] = filters.each_ref().map(|filter| filter.as_ref().map(|pattern| pattern.matches(&below)));
+        (directory["recurse"] == true || !below.contains('/')) && include != Some(false) && exclude != Some(true)
     }
 
     /// The kustomization that its tool builds: the folder's own or one that lists the plan, with the overlay. `None` without an overlay, or

@@ -1,9 +1,12 @@
 //! Reads `.sourceignore`, by which Flux leaves files out of a source. Its patterns are those of `.gitignore`.
 
 use super::repository::folders_above;
-use crate::manifest::object::{files, guard::real};
+use crate::{
+    base::glob::Glob,
+    manifest::object::{files, guard::real},
+};
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
@@ -14,31 +17,38 @@ pub(super) fn files_above(path: &Path) -> Vec<PathBuf> {
     folders_above(path).iter().rev().map(|folder| folder.join(SOURCE_IGNORE)).filter(|file| file.is_file()).collect()
 }
 
-pub(super) fn ignores(path: &Path) -> bool {
-    let verdict = |file: &PathBuf| {
-        let below = files::relative(&real(&file.with_file_name("")), &real(path));
-        last_match(&files::read_text(file).ok()?, &below.to_string_lossy())
-    };
-    files_above(path).iter().rev().find_map(verdict).unwrap_or(false)
+/// The patterns of each file that has been read.
+#[derive(Default)]
+pub(super) struct SourceIgnore(BTreeMap<PathBuf, Vec<Pattern>>);
+
+struct Pattern {
+    glob: Glob,
+    is_negated: bool,
 }
 
-/// Whether the last pattern that matches leaves the path out.
-fn last_match(text: &str, path: &str) -> Option<bool> {
-    let mut lines = text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.rfind(|line| covers(line.trim_start_matches('!').trim_end_matches('/'), path)).map(|line| !line.starts_with('!'))
-}
-
-/// Whether a pattern matches the path or a folder above it.
-fn covers(pattern: &str, path: &str) -> bool {
-    let names: Vec<&str> = path.split('/').collect();
-    let mut positions = BTreeSet::from([0_usize]);
-    for part in (!pattern.contains('/')).then_some("**").into_iter().chain(pattern.trim_start_matches('/').split('/')) {
-        positions = match positions.first().copied() {
-            Some(first) if part == "**" => (first..=names.len()).collect(),
-            _ => positions.into_iter().filter(|at| names.get(*at).is_some_and(|name| files::glob(part, name))).map(|at| at + 1).collect(),
+impl SourceIgnore {
+    pub(super) fn ignores(&mut self, path: &Path) -> bool {
+        let verdict = |file: PathBuf| {
+            let below = files::relative(&real(&file.with_file_name("")), &real(path));
+            let patterns =
+                self.0.entry(file).or_insert_with_key(|file| files::read_text(file).map(|text| parse(&text)).unwrap_or_default());
+            last_match(patterns, &below)
         };
+        files_above(path).into_iter().rev().find_map(verdict).unwrap_or(false)
     }
-    !positions.is_empty()
+}
+
+fn parse(text: &str) -> Vec<Pattern> {
+    let lines = text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let glob = |line: &str| Glob::gitignore(line.trim_start_matches('!').trim_end_matches('/'));
+    lines.map(|line| Pattern { glob: glob(line), is_negated: line.starts_with('!') }).collect()
+}
+
+/// Whether the last pattern that matches the path, or a folder above it, leaves the path out.
+fn last_match(patterns: &[Pattern], path: &Path) -> Option<bool> {
+    let paths: Vec<_> = path.ancestors().map(Path::to_string_lossy).filter(|path| !path.is_empty()).collect();
+    let last = patterns.iter().rfind(|pattern| paths.iter().any(|path| pattern.glob.matches(path)))?;
+    Some(!last.is_negated)
 }
 
 #[cfg(test)]
@@ -52,8 +62,9 @@ mod tests {
     #[case("/shop", None)]
     #[case("apps/**/a.yaml", Some(true))]
     #[case("/*\n!/apps/\n# apps", Some(false))]
+    #[case("!a.yaml\nshop/", Some(true))]
     fn the_last_pattern_decides(#[case] text: &str, #[case] expected: Option<bool>) {
-        assert_eq!(last_match(text, "apps/shop/a.yaml"), expected);
+        assert_eq!(last_match(&parse(text), Path::new("apps/shop/a.yaml")), expected);
     }
 
     proptest! {
@@ -62,7 +73,8 @@ mod tests {
         #[test]
         fn a_pattern_for_a_folder_covers_its_files(pattern in "[ab*/]{1,6}", folder in "[ab](/[ab]){0,2}") {
             let file = format!("{folder}/c");
-            prop_assert!(!covers(&pattern, &folder) || covers(&pattern, &file));
+            let covers = |path: &str| last_match(&parse(&pattern), Path::new(path)).is_some();
+            prop_assert!(!covers(&folder) || covers(&file));
         }
     }
 }

@@ -3,7 +3,7 @@
 mod since_8;
 
 use super::REDIS;
-use crate::manifest::glob;
+use crate::base::glob::Glob;
 use nix::{
     sys::stat::{Mode, umask},
     unistd::geteuid,
@@ -114,8 +114,8 @@ fn mentions(file: &Path, setting: &str, depth: usize) -> bool {
 fn included(path: &Path) -> Vec<PathBuf> {
     let pattern = path.file_name().map(|name| name.to_string_lossy().into_owned()).filter(|name| name.contains('*'));
     let (Some(pattern), Some(folder)) = (pattern, path.parent()) else { return vec![path.to_owned()] };
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter(|entry| glob(&pattern, &entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
+    let (pattern, entries) = (Glob::shell(&pattern), fs::read_dir(folder).into_iter().flatten().flatten());
+    entries.filter(|entry| pattern.matches(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
 }
 
 /// Whether there is more than one user in this user namespace: without them nobody can become `redis`.
