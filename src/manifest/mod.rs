@@ -5,6 +5,8 @@ pub(crate) mod inventory;
 mod object;
 mod redis;
 mod render;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use crate::base::products::mentions_redis;
 pub use object::error::ManifestError;
