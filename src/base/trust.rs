@@ -40,6 +40,9 @@ pub(crate) struct Confinement {
     pub(crate) variables: BTreeSet<String>,
     /// A changed file that a shell step might run.
     pub(crate) altered_program: Option<PathBuf>,
+    /// The refusals that were given so far.
+    #[serde(skip)]
+    pub(crate) refusals: BTreeSet<String>,
 }
 
 /// A value that cannot be read admits nothing.
@@ -94,9 +97,20 @@ pub(crate) fn admits_reference(reference: &str) -> bool {
     .unwrap_or(true)
 }
 
+/// Records a refusal, and gives it with its remedy.
+pub(crate) fn refuse(what: &str) -> String {
+    let refusal = format!("{what}; {REMEDY}");
+    with(|confinement| confinement.refusals.insert(refusal.clone()));
+    refusal
+}
+
+pub(crate) fn refusals() -> BTreeSet<String> {
+    with(|confinement| confinement.refusals.clone()).unwrap_or_default()
+}
+
 /// Why a path was not read.
 pub(crate) fn outside_message(path: &Path) -> String {
-    format!("{} may be outside the repository and was not read; {REMEDY}", path.display())
+    refuse(&format!("{} may be outside the repository and was not read", path.display()))
 }
 
 fn hash(script: &str) -> String {
@@ -123,7 +137,7 @@ pub(crate) fn admit_script(script: &str) -> Result<(), String> {
         _ if !confinement.scripts.contains(&hash(script)) => Some("adds or alters these shell commands, which would run".to_owned()),
         file => file.as_ref().map(|file| format!("alters {}, which these shell commands could run", file.display())),
     });
-    refusal.flatten().map_or(Ok(()), |what| Err(format!("the change {what} outside any pod; {REMEDY}")))
+    refusal.flatten().map_or(Ok(()), |what| Err(refuse(&format!("the change {what} outside any pod"))))
 }
 
 /// Records the variables that a Compose file of the base names.

@@ -24,15 +24,11 @@ pub(super) struct ChartFlags {
     /// Of the Flux, Argo CD and helmfile releases, test only this one. Can be repeated.
     #[arg(long = "release", value_name = "NAME")]
     releases: Vec<String>,
-
-    /// Render only this release, also within other releases. `gate` sets this.
-    #[arg(long = "render", hide = true, allow_hyphen_values = true)]
-    rendered: Vec<String>,
 }
 
 impl ChartFlags {
     pub(super) fn charts(&self) -> Charts {
-        let Self { set, chart_version, release_name, release_namespace, releases, rendered } = self.clone();
-        Charts { set, chart_version, release_name, release_namespace, releases, rendered }
+        let Self { set, chart_version, release_name, release_namespace, releases } = self.clone();
+        Charts { set, chart_version, release_name, release_namespace, releases, rendered: Vec::new() }
     }
 }

@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     files.retain(|path| path.is_file());
     container_command.reads.extend(files.iter().cloned());
     container_command.writes.extend(files);
-    let is_cargo_test = matches!(&arguments.command, Command::Verify(verify) if verify.tests.is_cargo_test);
+    let is_cargo_test = matches!(&arguments.command, Command::Verify(verify) if verify.is_cargo_test());
     let run = if is_cargo_test { docker::run_in_new_image } else { docker::run };
     let code = run(&container_command).map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))

@@ -37,7 +37,10 @@ mod what;
 use crate::{
     config_file::Config,
     report::{ColorWhen, Style},
-    scenario::problem::Problem,
+    scenario::{
+        problem::Problem,
+        protocol::{Message, Request},
+    },
     systems::BUILT_INS,
     targets::local::node,
     verdicts::Exit,
@@ -121,7 +124,12 @@ fn within(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
-    Arguments::try_parse_from(arguments).map_err(|error| {
+    let arguments: Vec<OsString> = arguments.collect();
+    Arguments::try_parse_from(&arguments).map_err(|error| {
+        // The caller may be another version of the program, which the reply lets it see.
+        if arguments.iter().any(|argument| Request::is_argument(argument)) {
+            reply_failed(error.to_string().trim_start_matches("error: ").trim_end().to_owned());
+        }
         // Help and version are answers; a reader who has gone away is no error.
         if error.print().is_err() {
             tracing::debug!("the answer could not be printed");
@@ -156,7 +164,7 @@ impl Arguments {
             Command::Completions(completions) => completions.run().map(|()| Exit::Conformant.into()),
             Command::Man => completions::manual().map(|()| Exit::Conformant.into()),
         };
-        done.unwrap_or_else(|problem| describe(&problem).into())
+        done.unwrap_or_else(|problem| self.fail(&problem).into())
     }
 
     /// On this machine it is done in the node, elsewhere here.
@@ -179,7 +187,15 @@ impl Arguments {
             Command::Images(images) => images.run(self),
             _ => Err(Problem::usage("only verify, mutate, demo and images run in the node")),
         };
-        done.unwrap_or_else(|problem| describe(&problem))
+        done.unwrap_or_else(|problem| self.fail(&problem))
+    }
+
+    /// Tells the user, and the caller if there is one.
+    fn fail(&self, problem: &Problem) -> Exit {
+        if matches!(&self.command, Command::Verify(verify) if verify.request.is_some()) {
+            reply_failed(problem.causes());
+        }
+        describe(problem)
     }
 
     fn config(&self) -> Result<Config, Problem> {
@@ -191,6 +207,12 @@ impl Arguments {
 /// Does the same command in the node.
 fn enter() -> Result<ExitCode, Problem> {
     node::enter(env::args_os().skip(1).collect()).map_err(|error| anyhow::Error::from(error).into())
+}
+
+fn reply_failed(error: String) {
+    if let Err(error) = Message::Failed(crate::report::inert(&error)).send() {
+        tracing::debug!(%error, "the caller has gone");
+    }
 }
 
 fn describe(problem: &Problem) -> Exit {

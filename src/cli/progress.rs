@@ -1,6 +1,9 @@
 //! What a command in the node shows while it runs, and how the user ends it early.
 
-use crate::report::{ColorWhen, Event, Progress, Style, show};
+use crate::{
+    report::{ColorWhen, Event, Progress, Screen, Style, show},
+    scenario::protocol::Message,
+};
 use anyhow::Context as _;
 use std::{
     io,
@@ -18,6 +21,32 @@ use tokio_util::sync::CancellationToken;
 pub(super) fn shown(runtime: &Runtime, events: UnboundedReceiver<Event>, color: ColorWhen) -> anyhow::Result<JoinHandle<()>> {
     let style = Style::of(&io::stderr(), color);
     on_thread(runtime, async move { show(events, Progress::new(style, Instant::now()), io::stderr()).await })
+}
+
+/// Shows nothing, and tells the caller what a long run waits for.
+pub(super) fn waits_sent(runtime: &Runtime, events: UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>> {
+    on_thread(runtime, show(events, Waits(Progress::new(Style::PLAIN, Instant::now())), io::stdout()))
+}
+
+struct Waits(Progress);
+
+impl Screen for Waits {
+    fn take(&mut self, event: Event, now: Instant) -> Vec<String> {
+        self.0.take(event, now);
+        Vec::new()
+    }
+
+    fn frame(&self, _now: Instant) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn is_live(&self) -> bool {
+        false
+    }
+
+    fn reminder(&self, now: Instant) -> Vec<String> {
+        self.0.reminder(now).into_iter().flat_map(|text| Message::Waiting(text).line()).collect()
+    }
 }
 
 /// Does the work on a thread of its own.

@@ -9,7 +9,7 @@ use super::{
     what::What,
 };
 use crate::{
-    base::time::rfc3339,
+    base::{time::rfc3339, trust},
     config_file::Config,
     report::{
         Event, Purpose, Run,
@@ -18,6 +18,7 @@ use crate::{
     },
     scenario::{
         case::{Case, Provider, Rendered, operators},
+        protocol::{Remark, RemarkKind, Results},
         run::{Keeping, Kept, OnResult, Runner, mark_untried},
         selection::Subjects,
     },
@@ -164,6 +165,26 @@ impl Session {
         let remarks =
             self.provider().remarks().iter().map(|remark| self.runner.store.redactor().text(remark)).chain(self.remarks()).collect();
         Verdict { scenarios, remarks, interrupted: self.interrupted() }
+    }
+
+    /// The verdict for a caller that compares it: the scenarios by guarantee, and each remark with its kind.
+    pub(super) fn results(&self, verdict: &Verdict) -> Results {
+        let scenarios = verdict.guarantees().into_iter().flat_map(|guarantee| guarantee.scenarios).cloned().collect();
+        let remarks = verdict.remarks.iter().map(|text| Remark { text: text.clone(), kind: self.kind_of(text) }).collect();
+        Results { scenarios, remarks, interrupted: verdict.interrupted }
+    }
+
+    /// Released types carry remarks as text, so each source keeps those that it gave.
+    fn kind_of(&self, remark: &str) -> RemarkKind {
+        let shown = |text: &str| self.redactor().text(text);
+        if trust::refusals().iter().any(|refusal| remark.contains(refusal) || remark.contains(&shown(refusal))) {
+            return RemarkKind::Refusal;
+        }
+        if let Some(replacement) = self.provider().replacements().into_iter().find(|one| shown(&one.remark) == remark) {
+            return if replacement.pull_failed { RemarkKind::FailedPull { image: replacement.image } } else { RemarkKind::StandIn };
+        }
+        let is_of_runtime = self.subjects.all.iter().flat_map(|subject| subject.other_runtimes()).any(|text| shown(&text) == remark);
+        if is_of_runtime { RemarkKind::StandIn } else { RemarkKind::Note }
     }
 
     /// The run with all that a report says of it.

@@ -3,24 +3,25 @@
 use super::{
     Arguments, Problem,
     applications::{self, ApplicationFlags},
-    cargo_test::{Plan, TestFlags},
+    cargo_test::Plan,
     documents::{self, DocumentFlags, Documents},
     events, keep,
     limits::{self, LimitFlags},
     output::{print, print_error},
-    progress::shown,
+    progress::{shown, waits_sent},
     report_file::{ReportFile, among},
     session::Session,
     what::What,
 };
 use crate::{
-    config_file::{Config, Use},
+    config_file::Config,
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
     report::{Extras, FORMATS, Format, Purpose, Run, Style, nearby},
     rules,
     scenario::{
         case::{Case, OldManifests},
+        protocol::{Comparison, Message, Request},
         run::Keeping,
         selection::{Choice, Subjects},
     },
@@ -29,7 +30,7 @@ use crate::{
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
-use std::{collections::BTreeMap, io, path::PathBuf};
+use std::{io, path::PathBuf};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
 #[derive(Debug, Args)]
@@ -57,21 +58,13 @@ pub(super) struct Verify {
     #[arg(long, value_name = "OLD")]
     from: Option<PathBuf>,
 
-    /// The manifests of --from already hold their version of the objects of --with. `gate` sets this.
+    /// The manifests of --from already hold their version of the objects of --with.
     #[arg(long, hide = true, requires = "from")]
     from_supplied: bool,
 
-    /// Replace `uses` of the config file by this JSON object. `gate` sets this.
-    #[arg(long, hide = true, value_parser = |text: &str| serde_json::from_str::<BTreeMap<String, Use>>(text))]
-    uses: Option<BTreeMap<String, Use>>,
-
-    /// Test the manifests as they are, with no repaired copy and no documents. `gate` and `fix` set this.
+    /// What `gate`, `fix` or a test program asks for. Standard output then has the reply.
     #[arg(long, hide = true)]
-    for_comparison: bool,
-
-    /// Skip the events of this Redis workload, if there are others. `gate` sets this.
-    #[arg(long, hide = true)]
-    unchanged: Vec<String>,
+    pub(super) request: Option<Request>,
 
     #[command(flatten)]
     documents: DocumentFlags,
@@ -129,9 +122,6 @@ pub(super) struct Verify {
     /// Also show every remark, the table of each deployment, and what was measured for the guarantees that hold.
     #[arg(short, long)]
     verbose: bool,
-
-    #[command(flatten)]
-    pub(super) tests: TestFlags,
 }
 
 fn size(text: &str) -> Result<ByteSize, &'static str> {
@@ -147,11 +137,21 @@ fn crowded(verdict: &Verdict) -> Option<String> {
 }
 
 impl Verify {
+    pub(super) fn is_cargo_test(&self) -> bool {
+        matches!(self.request, Some(Request::Tests { .. }))
+    }
+
+    fn comparison(&self) -> Option<&Comparison> {
+        if let Some(Request::Compare(comparison)) = &self.request { Some(comparison) } else { None }
+    }
+
     /// What is tested, with the manifests of `--from`.
     fn what(&self, config: &Config) -> What {
-        let mut what = if self.tests.is_cargo_test { self.what.or_configured(config) } else { self.what.or_here(config) };
-        what.old = self.from.clone().map(|path| OldManifests { path, is_supplied: self.from_supplied });
-        what.on_build_error = if self.for_comparison { OnBuildError::Stop } else { OnBuildError::RepairCopy };
+        let mut what = if self.is_cargo_test() { self.what.or_configured(config) } else { self.what.or_here(config) };
+        let is_supplied = self.from_supplied || self.comparison().is_some_and(|comparison| comparison.is_old_supplied);
+        what.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
+        what.rendered = self.comparison().map(|comparison| comparison.releases.clone()).unwrap_or_default();
+        what.on_build_error = if self.comparison().is_some() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
         what.applications.clone_from(&self.applications.workloads);
         what
     }
@@ -159,14 +159,14 @@ impl Verify {
     /// The same with the applications of the config file. `gate` and `fix` decide on those themselves.
     fn what_runs(&self, config: &Config) -> What {
         let mut what = self.what(config);
-        if what.applications.is_none() && !self.for_comparison {
+        if what.applications.is_none() && self.comparison().is_none() {
             what.applications.clone_from(&config.run_applications);
         }
         what
     }
 
     pub(super) fn documents(&self, config: &Config) -> Result<Documents, Problem> {
-        if self.for_comparison {
+        if self.comparison().is_some() {
             return Ok(Documents::new());
         }
         self.documents.read(config, &self.what(config).selection().names(config)?)
@@ -214,16 +214,24 @@ impl Verify {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let mut config = arguments.config()?;
         (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
-        config.uses = self.uses.clone().unwrap_or(config.uses);
+        config.uses = self.comparison().and_then(|comparison| comparison.uses.clone()).unwrap_or(config.uses);
         // A limit that is not met needs its cause.
         config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
         let what = self.what_runs(&config);
         let documents = self.documents(&config)?;
-        let mut session = Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), self.keep, keeping)?;
+        let mut session = Session::open(
+            &what,
+            &config,
+            |runtime, events| {
+                if self.comparison().is_some() { waits_sent(runtime, events) } else { shown(runtime, events, arguments.color) }
+            },
+            self.keep,
+            keeping,
+        )?;
         let mut coverage = documents::coverage(&session, documents);
         let mut cases = session.wait_for(self.cases(&session.subjects, &config));
-        let mut plan = Plan::select(&self.tests, &what.place, &mut cases);
+        let mut plan = Plan::select(self.request.as_ref(), &what.place, &mut cases);
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
             let is_its_event = |event| cases[index].tagged_event() == Some(event);
             // Only the whole run can leave a limit unmeasured.
@@ -252,7 +260,7 @@ impl Verify {
         // A filter may have left out all that a limit applies to.
         run.unmeasured.take_if(|_| !plan.skipped_events.is_empty());
         documents::redact(&session, &mut coverage);
-        let reported = self.report(&run, Extras { verbose: self.verbose, coverage: &coverage }, arguments);
+        let reported = self.report(&run, &session, Extras { verbose: self.verbose, coverage: &coverage }, arguments);
         if reported.is_ok() && !session.subjects.all.is_empty() {
             print_error(&format!("evidence: {}", nearby(session.folder())));
             if self.keep {
@@ -295,7 +303,8 @@ impl Verify {
         // An event that was asked for gets an answer, even if it cannot happen.
         let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
         let (asked, others) = possible.into_iter().partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
-        Case::without_redis([asked, Case::applicable(others).await].concat(), &self.unchanged)
+        let unchanged = self.comparison().map_or(&[][..], |comparison| &comparison.unchanged);
+        Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
     }
 
     /// The run that these scenarios make, held to the limits. Only the `selected` events can be required.
@@ -366,9 +375,14 @@ impl Verify {
         }
     }
 
-    fn report(&self, run: &Run, extras: Extras<'_>, arguments: &Arguments) -> Result<(), Problem> {
-        if let Some(format) = Format::named(&self.format) {
-            print(&format.render_with(run, extras, &Style::of(&io::stdout(), arguments.color)))?;
+    fn report(&self, run: &Run, session: &Session, extras: Extras<'_>, arguments: &Arguments) -> Result<(), Problem> {
+        let style = Style::of(&io::stdout(), arguments.color);
+        let text = || Format::named(&self.format).map(|format| format.render_with(run, extras, &style)).unwrap_or_default();
+        let send = |message: Message| message.send().context("standard output cannot be written to");
+        match &self.request {
+            None => print(&text())?,
+            Some(Request::Tests { .. }) => send(Message::Report(text()))?,
+            Some(Request::Compare(_)) => send(Message::Finished { results: session.results(&run.verdict), reason: run.exit().reason })?,
         }
         for report in &self.reports {
             report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;

@@ -8,7 +8,7 @@ use crate::{
     report::evidence::replacement_for,
     scenario::{
         case::OldManifests,
-        selection::{Selection, home::is_checkout},
+        selection::{Charts, Selection, home::is_checkout},
     },
     systems::BUILT_INS,
     targets::image::cache,
@@ -63,6 +63,10 @@ pub(super) struct What {
 
     #[arg(skip)]
     pub(super) applications: Option<Vec<String>>,
+
+    /// The only releases that a comparison renders.
+    #[arg(skip)]
+    pub(super) rendered: Vec<String>,
 }
 
 /// A path from the command line, on which `-` is standard input.
@@ -132,9 +136,9 @@ impl What {
     }
 
     pub(super) fn selection(&self) -> Selection {
-        let Self { names, manifests, with, guarantees, values, charts, place, jobs, evidence, old, on_build_error, applications } =
+        let Self { names, manifests, with, guarantees, values, charts, place, jobs, evidence, old, on_build_error, applications, rendered } =
             self.clone();
-        let (charts, is_local, place) = (charts.charts(), place.is_local(), place.chosen_by());
+        let (charts, is_local, place) = (Charts { rendered, ..charts.charts() }, place.is_local(), place.chosen_by());
         Selection { names, manifests, with, guarantees, values, charts, place, is_local, jobs, evidence, old, on_build_error, applications }
     }
 }

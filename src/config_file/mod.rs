@@ -112,7 +112,7 @@ fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D
 }
 
 /// `--require`, `--max-outage`, `--max-loss` and an operator's time to fail over, for one path.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PathLimits {
     pub(crate) require: Vec<String>,

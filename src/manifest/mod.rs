@@ -25,7 +25,7 @@ pub(crate) use redis::{
     concern::{Concern, has_redis_below},
     operator,
     relevant::left_alone,
-    stand_in::{provisioners::gives_disks, values::words},
+    stand_in::{complete_with_runtimes, provisioners::gives_disks, values::words},
     tags::Readable,
     untested::{Untested, partly_unknown, unknowable},
 };

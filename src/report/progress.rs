@@ -9,7 +9,7 @@ use super::{
     terminal::sign,
 };
 use crate::{
-    base::wait::{STILL_RUNNING, Waiting},
+    base::wait::Waiting,
     verdicts::{Outcome, ScenarioResult, Standing, survival},
 };
 use std::{
@@ -219,7 +219,7 @@ impl Screen for Progress {
             lines.push("reading the manifests and preparing the target".into());
         }
         let after = now.duration_since(self.started).as_secs_f64().round();
-        lines.iter().map(|line| format!("{STILL_RUNNING} {after} s: {line}")).collect()
+        lines.iter().map(|line| format!("still running after {after} s: {line}")).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod case;
 pub(crate) mod monitoring;
 pub(crate) mod problem;
+pub(crate) mod protocol;
 pub(crate) mod run;
 pub(crate) mod runbook;
 pub(crate) mod selection;

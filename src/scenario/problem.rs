@@ -19,9 +19,13 @@ impl Problem {
         Self { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted") }
     }
 
-    /// The message and every cause, one a line.
     pub(crate) fn describe(&self) -> String {
-        let mut text = format!("error: {}", self.error);
+        format!("error: {}", self.causes())
+    }
+
+    /// The message and every cause, one a line.
+    pub(crate) fn causes(&self) -> String {
+        let mut text = self.error.to_string();
         for cause in self.error.chain().skip(1) {
             text.push_str(&format!("\n  because: {}", cause.to_string().replace('\n', "\n    ")));
         }

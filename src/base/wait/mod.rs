@@ -7,9 +7,6 @@ use tokio::{sync::watch, time::Instant};
 use watched::Open;
 pub use watched::{Waiting, watched};
 
-/// Begins the lines of a log that say what is awaited.
-pub(crate) const STILL_RUNNING: &str = "still running after";
-
 /// What one look at the world gave.
 pub enum Look<T> {
     /// The condition holds.

@@ -5,12 +5,14 @@ mod outcome;
 mod plan;
 
 use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, target};
-use crate::verdicts::Exit;
+use crate::{
+    scenario::protocol::{PROGRAM, Request, TestOutcome},
+    verdicts::Exit,
+};
 use anyhow::Context as _;
 use child::TargetRun;
 use libtest_mimic::{Completion, Trial};
-use outcome::TestOutcome;
-pub(super) use plan::{Plan, TestFlags};
+pub(super) use plan::Plan;
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
@@ -20,9 +22,6 @@ use std::{
     sync::mpsc,
     thread,
 };
-
-/// Started under this name, a test program is the command-line program.
-const PROGRAM: &str = "redis-conformance";
 
 /// The `main` of a test program in which each guarantee and each event is a test.
 ///
@@ -59,8 +58,10 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
 
 fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCode, Problem> {
     let has_flag = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
-    let verify_arguments: Vec<String> = ["verify", "--cargo-test"].iter().chain(arguments).map(ToString::to_string).collect();
-    let parsed = parse([OsString::from(PROGRAM)].into_iter().chain(verify_arguments.iter().map(OsString::from)));
+    let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
+    if let Ok(Arguments { command: Command::Verify(verify), .. }) = &mut parsed {
+        verify.request = Some(Request::Tests { skipped: Vec::new() });
+    }
     let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else { return Ok(Exit::Usage.into()) };
     let what = verify.check(parsed)?;
     let cases = verify.planned_cases(parsed)?;
@@ -73,7 +74,8 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
     let (mut trials, mut runs) = (Vec::new(), Vec::new());
     for name in targets {
         let place = target::Place { target: name.to_owned(), ..what.place.clone() };
-        let mut run = TargetRun { target: name.to_owned(), arguments: verify_arguments.clone(), waiting: BTreeMap::new() };
+        let arguments = arguments.iter().map(ToString::to_string).collect();
+        let mut run = TargetRun { target: name.to_owned(), arguments, skipped: Vec::new(), waiting: BTreeMap::new() };
         run.arguments.extend((!has_flag("--target")).then(|| format!("--target={name}")));
         let jobs = options.test_threads.or_else(|| place.is_local().then(local_jobs)).filter(|_| !has_flag("--jobs"));
         run.arguments.extend(jobs.map(|jobs| format!("--jobs={}", jobs.clamp(1, 64))));
@@ -81,7 +83,7 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
             let (sender, receiver) = mpsc::channel();
             let trial = trial(&test.name, receiver).with_ignored_flag(test.is_variant);
             if options.list || options.is_filtered_out(&trial) || options.is_ignored(&trial) {
-                run.arguments.push(format!("--skip-test={}", test.name));
+                run.skipped.push(test.name);
             } else {
                 run.waiting.insert(test.name, sender);
             }

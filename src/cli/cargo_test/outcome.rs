@@ -1,32 +1,11 @@
-//! The outcome of one test, and the line in which `verify` sends it to the test program.
+//! The outcome of one test.
 
 use crate::{
     report::{Format, Run, Style},
+    scenario::protocol::TestOutcome,
     verdicts::{Exit, Outcome},
 };
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Message {
-    pub(super) test: String,
-    pub(super) outcome: TestOutcome,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum TestOutcome {
-    /// `notes` are what "ok" would hide: warnings, tolerated losses and second attempts.
-    Passed {
-        notes: Vec<String>,
-    },
-    /// Nothing failed, but the target could not run every scenario.
-    Incomplete {
-        reason: String,
-    },
-    Failed {
-        report: String,
-    },
-}
 
 impl TestOutcome {
     /// Judges a run that holds only the scenarios of one test.

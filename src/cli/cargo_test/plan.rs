@@ -1,29 +1,18 @@
 //! Which test each scenario belongs to, and when a test is complete.
 
-use super::outcome::{Message, TestOutcome};
 use crate::{
     cli::target::Place,
     report::Run,
-    scenario::case::{Case, VARIANT},
+    scenario::{
+        case::{Case, VARIANT},
+        protocol::{Message, Request, TestOutcome},
+    },
     verdicts::{ScenarioResult, survival::Event},
 };
-use clap::Args;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{self, Write as _},
+    io,
 };
-
-// The flags by which a test program starts `verify`.
-#[derive(Debug, Args)]
-pub(in crate::cli) struct TestFlags {
-    /// Print the outcome of each test as a line of JSON.
-    #[arg(long = "cargo-test", hide = true)]
-    pub(in crate::cli) is_cargo_test: bool,
-
-    /// Leave out the scenarios of this test.
-    #[arg(long = "skip-test", hide = true, requires = "is_cargo_test")]
-    skipped_tests: Vec<String>,
-}
 
 pub(super) struct Test {
     pub(super) name: String,
@@ -58,12 +47,10 @@ pub(in crate::cli) struct Plan {
 
 impl Plan {
     /// Removes the cases of skipped tests, and plans the others.
-    pub(in crate::cli) fn select(flags: &TestFlags, place: &Place, cases: &mut Vec<Case>) -> Self {
+    pub(in crate::cli) fn select(request: Option<&Request>, place: &Place, cases: &mut Vec<Case>) -> Self {
         let mut plan = Self::default();
-        if !flags.is_cargo_test {
-            return plan;
-        }
-        let skipped = cases.extract_if(.., |case| flags.skipped_tests.contains(&Test::of(case, place).name));
+        let Some(Request::Tests { skipped }) = request else { return plan };
+        let skipped = cases.extract_if(.., |case| skipped.contains(&Test::of(case, place).name));
         plan.skipped_events = skipped.filter_map(|case| case.tagged_event()).collect();
         plan.tests = cases.iter().map(|case| Test::of(case, place)).collect();
         for (index, test) in plan.tests.iter().enumerate() {
@@ -72,7 +59,7 @@ impl Plan {
         plan
     }
 
-    /// Records the result of a case. If that completes its test, prints the outcome of the run that `judge` makes of its scenarios.
+    /// Records the result of a case. If that completes its test, sends the outcome of the run that `judge` makes of its scenarios.
     pub(in crate::cli) fn record(
         &mut self,
         index: usize,
@@ -86,6 +73,6 @@ impl Plan {
             return Ok(());
         }
         let outcome = TestOutcome::of(&judge(std::mem::take(results).into_values().flatten().collect()), test.is_variant);
-        writeln!(io::stdout(), "{}", serde_json::to_string(&Message { test: test.name.clone(), outcome })?)
+        Message::Test { name: test.name.clone(), outcome }.send()
     }
 }

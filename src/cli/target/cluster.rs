@@ -7,7 +7,7 @@ use crate::{
     scenario::case::Provider,
     targets::{
         Target, TargetError,
-        image::{CLIENT_IMAGE, Programs},
+        image::{CLIENT_IMAGE, Programs, Replacement},
         kube::{
             Access, Cluster, Journal, source,
             source::{Existing, Made, Maker, Source},
@@ -99,8 +99,17 @@ impl Provider for Shared {
     }
 
     fn remarks(&self) -> Vec<String> {
+        self.replacements().into_iter().map(|replacement| replacement.remark).collect()
+    }
+
+    fn replacements(&self) -> Vec<Replacement> {
         let stand_ins = self.cluster().map(|cluster| cluster.stand_ins()).unwrap_or_default();
-        stand_ins.iter().map(|image| format!("{image} cannot be pulled: programs of this machine run in its place")).collect()
+        let replacement = |image: &String| Replacement {
+            image: image.clone(),
+            remark: format!("{image} cannot be pulled: programs of this machine run in its place"),
+            pull_failed: false,
+        };
+        stand_ins.iter().map(replacement).collect()
     }
 
     fn is_shared(&self) -> bool {

@@ -7,7 +7,7 @@ use crate::{
     scenario::case::Provider,
     targets::{
         Target, TargetError, image,
-        image::{Programs, is_without_registries},
+        image::{Programs, Replacement, is_without_registries},
         local::control::{LocalOptions, LocalTarget},
     },
 };
@@ -73,6 +73,10 @@ impl Provider for Local {
         options.monitor_grace = MONITOR_GRACE;
         options.toleration = TOLERATION;
         LocalTarget::start(options).await
+    }
+
+    fn replacements(&self) -> Vec<Replacement> {
+        self.programs.replacements()
     }
 
     fn remarks(&self) -> Vec<String> {

@@ -1,6 +1,10 @@
 //! The search for fixes: one finding after the other, each change tried on every deployment that reads its files.
 
-use super::{request::Request, tree::Tree, trial::Trial};
+use super::{
+    request::{Demands, Request},
+    tree::Tree,
+    trial::Trial,
+};
 use crate::{
     base::redact::Redactor,
     manifest::{
@@ -12,7 +16,7 @@ use crate::{
     report::{Fixed, NotFixed, Tried},
     rules,
     rules::{guard, guard::Passed, push_new},
-    scenario::problem::Problem,
+    scenario::{problem::Problem, protocol::Comparison},
     verdicts::{
         Ending, Exit, Reported,
         finding::{Basis, Fix as Advice},
@@ -48,8 +52,7 @@ pub(super) struct Target {
     /// Overlays that give the same Redis so far.
     same: Vec<Candidate>,
     sources: BTreeSet<PathBuf>,
-    /// The arguments of `verify` that choose events and limits.
-    selection: Vec<String>,
+    demands: Demands,
     /// Why nothing of it can run.
     untested: Option<String>,
     first: Trial,
@@ -87,7 +90,7 @@ impl Target {
             candidate: deployment.candidate.clone(),
             same: deployment.same.clone(),
             sources: deployment.sources(),
-            selection: request.selection(&paths),
+            demands: request.demands(&paths),
             untested: untested.map(|untested| format!("{} was not tested: {}", untested.subject, untested.reason)),
             first: Trial::without_run(Exit::Undecided, String::new()),
             trial: Trial::without_run(Exit::Undecided, String::new()),
@@ -95,7 +98,7 @@ impl Target {
     }
 
     fn required(&self) -> Vec<Event> {
-        self.selection.iter().filter_map(|flag| flag.strip_prefix("--require=")?.parse().ok()).collect()
+        self.demands.required.clone()
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -149,10 +152,14 @@ impl Search<'_> {
         (self.request.progress)("testing the guarantees");
         let mut before = Trial::together(progress.targets.iter().map(|target| target.first.clone()).collect()).ending;
         if before.exit != Exit::Unusable {
-            before = Trial::run(&self.copy(original, "old")?, system).await?.ending;
+            before = Trial::run(&self.copy(original, "old")?, Comparison::default(), system).await?.ending;
         }
         let is_changed = progress.fixes.iter().any(|fix| fix.applied);
-        let after = if is_changed { Trial::run(&self.copy(&progress.tree, "new")?, system).await?.ending } else { before.clone() };
+        let after = if is_changed {
+            Trial::run(&self.copy(&progress.tree, "new")?, Comparison::default(), system).await?.ending
+        } else {
+            before.clone()
+        };
         progress.guarantees = vec![before, after];
         Ok(())
     }
@@ -345,10 +352,12 @@ impl Search<'_> {
     }
 
     async fn verify(&self, target: &Target, folder: &Path, events: Option<&BTreeSet<Event>>) -> Result<Trial, Problem> {
-        let mut selection = target.selection.clone();
-        selection.retain(|flag| events.is_none() || !flag.starts_with("--event="));
-        selection.extend(events.into_iter().flatten().map(|event| format!("--event={event}")));
-        let trial = Trial::run(folder, &[&self.options[..], &selection, &target.arguments()].concat()).await?;
+        let mut selection = target.demands.arguments();
+        match events {
+            Some(events) => selection.extend(events.iter().map(|event| format!("--event={event}"))),
+            None => selection.extend(self.request.events.iter().map(|event| format!("--event={event}"))),
+        }
+        let trial = Trial::run(folder, Comparison::default(), &[&self.options[..], &selection, &target.arguments()].concat()).await?;
         Ok(Trial { is_partial: events.is_some(), ..trial })
     }
 
@@ -356,8 +365,8 @@ impl Search<'_> {
     async fn roll_out(&self, target: &Target, set: &ManifestSet, new: &Path) -> Result<Trial, Problem> {
         let rendered = self.scratch.join("old.yaml");
         std::fs::write(&rendered, set.to_yaml()?).context("the old manifests cannot be written")?;
-        let mut upgrade = vec!["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
-        upgrade.extend((!target.candidate.with.is_empty()).then(|| "--from-supplied".into()));
-        Trial::run(new, &[&self.options[..], &upgrade, &target.arguments()].concat()).await
+        let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
+        let comparison = Comparison { is_old_supplied: !target.candidate.with.is_empty(), ..Comparison::default() };
+        Trial::run(new, comparison, &[&self.options[..], &upgrade, &target.arguments()].concat()).await
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     rules::{self, Category},
     scenario::{
         problem::Problem,
-        selection::{child_report, child_report::Report},
+        protocol::{Call, Comparison, Request},
     },
     verdicts::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
@@ -14,9 +14,7 @@ use crate::{
         survival::{Details, Event},
     },
 };
-use anyhow::Context as _;
-use std::{collections::BTreeSet, env, path::Path};
-use tokio::process::Command;
+use std::{collections::BTreeSet, path::Path};
 
 /// The result of one `verify`.
 #[derive(Clone)]
@@ -47,23 +45,15 @@ impl Trial {
         Self { is_partial: false, verdict, ending: ending.unwrap_or(Ending { exit: Exit::Undecided, reason: String::new() }) }
     }
 
-    pub(super) async fn run(folder: &Path, arguments: &[String]) -> Result<Self, Problem> {
-        let mut command = Command::new(env::current_exe().context("this program cannot be started again")?);
-        command.args(["verify", "--for-comparison", "--format", "json", "--color", "never"]).args(arguments);
-        let output = child_report::output(command.current_dir(folder)).await?;
-        let exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == output.status.code()).unwrap_or(Exit::Unusable);
+    pub(super) async fn run(folder: &Path, comparison: Comparison, arguments: &[String]) -> Result<Self, Problem> {
+        let call = Call { request: Request::Compare(comparison), arguments, folder, environment: None, shows_log: false };
+        let ended = call.run(|_, _| {}).await?;
+        let exit = ended.exit.unwrap_or(Exit::Unusable);
         if exit == Exit::Interrupted {
             return Err(Problem::interrupted());
         }
-        let Ok(report) = serde_json::from_slice::<Report>(&output.stdout) else {
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            return Err(Problem {
-                exit,
-                error: anyhow::anyhow!("{}", stderr.split_once("error: ").map_or(&*stderr, |(_, error)| error).trim()),
-            });
-        };
-        let ending = Ending { exit, reason: report.reason().to_owned() };
-        let mut scenarios = report.into_verdict().scenarios;
+        let Some((results, reason)) = ended.results else { return Err(Problem { exit, error: anyhow::anyhow!(ended.failure()) }) };
+        let (mut scenarios, ending) = (results.scenarios, Ending { exit, reason });
         scenarios.iter_mut().flat_map(|scenario| &mut scenario.survival).for_each(|survival| count_hints(&mut survival.details));
         Ok(Self { is_partial: false, verdict: Verdict { scenarios, ..Verdict::default() }, ending })
     }

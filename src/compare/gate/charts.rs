@@ -61,7 +61,6 @@ pub(super) async fn add_variants(
 /// The chart with more values; `None` if Helm refuses them.
 async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file: Option<&Path>) -> Result<Option<Set>, Problem> {
     let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
-    let arguments = values.iter().map(|value| format!("--set={value}")).chain(file.map(|file| format!("--values={}", file.display())));
     for index in 0..2 {
         if let (1, [before, after]) = (index, &mut *sides) {
             after.trust_as(before);
@@ -74,7 +73,7 @@ async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file:
         what.charts.set.extend_from_slice(values);
         what.values.extend(file.map(Path::to_owned));
         let Ok(state) = side.within(async |side| state_with(side, name, &what).await).await? else { return Ok(None) };
-        let with = |state: State| State { with: state.with.into_iter().chain(arguments.clone()).collect(), runs_alone: true, ..state };
+        let with = |state: State| State { switches: values.to_vec(), values: file.map(Path::to_owned), runs_alone: true, ..state };
         set.put(index, state.map(with));
         set.sources.extend(side.inputs[name].files.iter().cloned());
     }

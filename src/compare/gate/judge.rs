@@ -1,22 +1,16 @@
 //! Runs the sets that differ, repeats what may be a race, and applies what the change accepts.
 
-use super::{
-    request::Request,
-    set::Set,
-    tried::{self, Runs},
-    uses::Uses,
-    version::Version,
-};
+use super::{request::Request, set::Set, tried::Runs, uses::Uses, version::Version};
 use crate::{
-    base::trust::REMEDY,
     config_file::Config,
     manifest::{Roles, normal},
-    scenario::{problem::Problem, selection::Choice},
-    survival::{Event, Fate, run::unmet_need},
-    verdicts::{
-        Verdict,
-        change::{Change, Changes, Found, Turn, VOLUME_REPLACED},
+    scenario::{
+        problem::Problem,
+        protocol::{Remark, RemarkKind, Results},
+        selection::Choice,
     },
+    survival::{Event, Fate, run::unmet_need},
+    verdicts::change::{Change, Changes, Found, Turn, VOLUME_REPLACED},
 };
 use std::path::Path;
 
@@ -57,7 +51,8 @@ fn reason([old, new]: &[Config; 2], id: &str, manifests: Option<&str>) -> Option
     entries.find(|entry| entry.path.as_deref().is_none_or(covers)).map(|entry| entry.reason.clone())
 }
 
-fn compare(set: &Set, configs: &[Config; 2], [before, mut after, mut upgrade]: [Verdict; 3], changes: &mut Changes) {
+fn compare(set: &Set, configs: &[Config; 2], results: [Results; 3], changes: &mut Changes) {
+    let [before, mut after, mut upgrade] = results.map(Results::into_verdict);
     for verdict in [&mut after, &mut upgrade] {
         verdict.accept(|id| reason(configs, id, Some(&set.name)));
     }
@@ -65,12 +60,19 @@ fn compare(set: &Set, configs: &[Config; 2], [before, mut after, mut upgrade]: [
     changes.add_upgrade(&set.name, &before, &upgrade);
 }
 
-fn add_remarks(set: &Set, [before, after, upgrade]: &[Verdict; 3], changes: &mut Changes) {
+fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut Changes) {
     let remarks = if after.scenarios.is_empty() { &upgrade.remarks } else { &after.remarks };
-    let (refusals, remarks): (Vec<_>, Vec<_>) = remarks.iter().cloned().partition(|remark| remark.contains(REMEDY));
-    changes.undecided.extend(refusals);
-    changes.undecided.extend(set.new_images().filter_map(|image| tried::failed_pull(image, &remarks)));
-    changes.remarks.extend(remarks.into_iter().filter(|remark| !before.remarks.contains(remark) || tried::names_a_stand_in(remark)));
+    changes.undecided.extend(remarks.iter().filter(|remark| remark.kind == RemarkKind::Refusal).map(|remark| remark.text.clone()));
+    for image in set.new_images() {
+        let failed_pull = remarks.iter().find(|remark| matches!(&remark.kind, RemarkKind::FailedPull { image: failed } if failed == image));
+        changes.undecided.extend(failed_pull.map(|remark| format!("the new image was not tested: {}", remark.text)));
+    }
+    let is_shown = |remark: &&Remark| match remark.kind {
+        RemarkKind::Note => !before.remarks.contains(remark),
+        RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,
+        RemarkKind::Refusal => false,
+    };
+    changes.remarks.extend(remarks.iter().filter(is_shown).map(|remark| remark.text.clone()));
 }
 
 /// Says where a use was restated or excuses a loss, and which claims matter for it.
@@ -135,4 +137,21 @@ fn is_single(set: &Set, subject: &str) -> bool {
     let is_single = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
     let named = roles.redis.iter().find(|redis| redis.server.id.workload.to_string() == subject);
     named.map_or_else(|| !roles.redis.is_empty() && roles.redis.iter().all(is_single), is_single)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::a_note(RemarkKind::Note, 0, 0)]
+    #[case::a_stand_in(RemarkKind::StandIn, 1, 0)]
+    #[case::an_image_of_the_base(RemarkKind::FailedPull { image: "redis:7".into() }, 1, 0)]
+    #[case::a_refusal(RemarkKind::Refusal, 0, 1)]
+    fn the_kind_of_an_unchanged_remark_decides_and_not_its_words(#[case] kind: RemarkKind, #[case] shown: usize, #[case] undecided: usize) {
+        let remark = Remark { text: format!("another runs in its place: {}", crate::base::trust::REMEDY), kind };
+        let (results, mut changes) = (Results { remarks: vec![remark], ..Results::default() }, Changes::default());
+        add_remarks(&Set::default(), &[results.clone(), results.clone(), results], &mut changes);
+        assert_eq!((changes.remarks.len(), changes.undecided.len()), (shown, undecided));
+    }
 }

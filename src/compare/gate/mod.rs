@@ -3,6 +3,7 @@
 mod applications;
 mod charts;
 mod diff;
+mod digest;
 mod gaps;
 mod judge;
 mod limits;

@@ -1,30 +1,32 @@
 //! Verdicts that are known already: of the same manifests, programs and images. The state after one change is that before the next.
 
+use super::digest::digest;
 use crate::{
+    scenario::protocol::Results,
     targets::{
         image::{cache, is_without_registries},
         image_store::Store,
     },
-    verdicts::{Outcome, ScenarioResult, Verdict, survival::Fate},
+    verdicts::{Outcome, ScenarioResult, survival::Fate},
 };
-use sha2::{Digest as _, Sha256};
 use std::{
-    env, fs, io,
+    env, fs,
+    hash::Hash,
+    io,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 /// Raised when results change their meaning, so that those of two engines are never compared.
-const ENGINE: u32 = 2;
+const ENGINE: u32 = 3;
 /// So many are kept.
 const MOST: usize = 500;
 
 /// Names a verdict by everything that decides it.
-pub(super) fn key(places: &str, options: &[String]) -> String {
+pub(super) fn key(run: impl Hash) -> String {
     let programs: Vec<_> =
         [env::current_exe().ok(), which::which("redis-server").ok()].into_iter().flatten().map(|path| identity(&path)).collect();
-    let all = format!("{ENGINE} {} {programs:?} {:?} {options:?} {places}", env!("CARGO_PKG_VERSION"), images());
-    format!("{:x}", Sha256::digest(all))
+    digest((ENGINE, env!("CARGO_PKG_VERSION"), programs, images(), run))
 }
 
 /// What changes when another version of the program is installed.
@@ -53,12 +55,12 @@ fn file(key: &str) -> io::Result<PathBuf> {
 }
 
 /// The verdict of that name, if it is known.
-pub(super) fn read(key: &str) -> Option<Verdict> {
+pub(super) fn read(key: &str) -> Option<Results> {
     serde_json::from_slice(&fs::read(file(key).ok()?).ok()?).ok()
 }
 
 /// Keeps a verdict that says something of everything that was tried.
-pub(super) fn keep(key: &str, verdict: &Verdict) {
+pub(super) fn keep(key: &str, verdict: &Results) {
     let is_known = |outcome: &Outcome| !matches!(outcome, Outcome::Broken { .. } | Outcome::Skipped { .. });
     let tried = |scenario: &ScenarioResult| scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);
     let whole = verdict.scenarios.iter().all(|scenario| is_known(&scenario.outcome) && tried(scenario));
@@ -71,7 +73,7 @@ pub(super) fn keep(key: &str, verdict: &Verdict) {
     }
 }
 
-fn write(key: &str, verdict: &Verdict) -> io::Result<()> {
+fn write(key: &str, verdict: &Results) -> io::Result<()> {
     let folder = folder()?;
     fs::create_dir_all(&folder)?;
     let unfinished = tempfile::NamedTempFile::new_in(&folder)?;

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     manifest::{
-        SECOND_DOCUMENT, compose,
+        Place, Releases, compose,
         inventory::{Candidate, Kind, is_example},
         normal,
     },
@@ -71,7 +71,8 @@ pub(super) async fn sets(
     unread::report(&sides, &diff, &read, changes);
     // These say what a run would leave out or read differently, so they also count if nothing runs.
     for rendered in sides[1].rendered.values().flatten() {
-        let of_values = rendered.set.remarks.iter().filter(|(_, words)| words == SECOND_DOCUMENT);
+        let second_documents: Vec<_> = rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();
+        let of_values = rendered.set.remarks.iter().filter(|(place, _)| second_documents.contains(&place));
         changes.remarks.extend(of_values.map(|(place, words)| format!("{place}: {words}")).chain(rendered.subject.remarks()));
     }
     changes.undecided.sort();
@@ -149,12 +150,9 @@ fn unseen(set: &Set, sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff) -> Vec<St
             if state.missing.contains(&key) && !has_own_redis() && !is_example(Path::new(""), file) {
                 all.push(format!("{} uses {key}, which is in {}: name a folder that has both", set.name, file.display()));
             }
-            let twice = format!("{key} is defined again at ");
-            let replaced = state.needed.remarks.iter().filter(|(place, words)| {
-                words.starts_with(&twice)
-                    && side.version.in_repository(&place.file).as_ref() == Some(file)
-                    && state.needed.get(&key).is_some()
-            });
+            let is_in_file = |place: &Place| side.version.in_repository(&place.file).as_ref() == Some(file);
+            let replaced =
+                state.needed.replaced_definitions(&key).filter(|(place, _)| is_in_file(place) && state.needed.get(&key).is_some());
             all.extend(replaced.map(|(place, words)| format!("{place}: {words}; name the folder of each, and both are tested")));
         }
     }

@@ -1,6 +1,6 @@
 //! The deployments of one version: which there are, what each is made from, and what it renders.
 
-use super::{diff::Diff, request::Request, version::Version};
+use super::{diff::Diff, digest::digest, request::Request, version::Version};
 use crate::{
     base::{trust, trust::Confinement},
     config_file::Config,
@@ -125,7 +125,9 @@ impl<'a> Side<'a> {
 
     /// What the config file adds to every run. The programs of both versions may be those of the base.
     pub(super) fn settings(&self) -> String {
-        format!("{:?}{:?}", self.config.images, self.config.uses).replace(&self.version.top_of_base.display().to_string(), "")
+        let programs =
+            self.config.images.iter().map(|(image, program)| (image, program.strip_prefix(&self.version.top_of_base).unwrap_or(program)));
+        digest((programs.collect::<Vec<_>>(), &self.config.uses))
     }
 
     /// Does work in this version's folder and within its confinement.

@@ -1,29 +1,36 @@
 //! What Redis needs of a rendered deployment, in the form in which two versions are compared and run.
 
-use super::side::{Rendered, Side};
+use super::{
+    digest::digest,
+    side::{Rendered, Side},
+    version::Version,
+};
 use crate::{
     manifest::{
-        ManifestSet, Object, ObjectKey, Owned, Releases, Roles, Workload,
+        ManifestSet, Object, ObjectKey, Owned, Place, Releases, Roles, Workload,
         applications::Applications,
         compose,
         inventory::{Candidate, Kind},
         pointer,
     },
-    plan::spec::System,
+    plan::spec::{Document, Guarantee, Scenario, System},
     survival::run::peers,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// What a version has under the name of a set.
 #[derive(Clone, Debug)]
 pub(super) struct State {
-    /// The same where nothing that Redis needs differs.
+    /// Equal if nothing that Redis needs differs.
     pub(super) content: String,
-    /// The same where the lines are the same as well.
+    /// Cache key: the content with its line numbers.
     pub(super) places: String,
+    /// The content without the objects: features, programs and clients.
+    pub(super) surroundings: String,
     /// What Redis needs.
     pub(super) needed: ManifestSet,
     /// What an upgrade starts from: that, the clients with their variables, and the Secrets that a chart may look up.
@@ -32,8 +39,11 @@ pub(super) struct State {
     pub(super) name: String,
     /// The paths that were read, as `verify` takes them.
     pub(super) paths: Vec<String>,
-    /// The arguments that add files from outside these paths.
-    pub(super) with: Vec<String>,
+    /// Files from outside these paths.
+    pub(super) with: Vec<PathBuf>,
+    /// The further `--set` and `--values` of a variant of a chart.
+    pub(super) switches: Vec<String>,
+    pub(super) values: Option<PathBuf>,
     /// `verify` would mix it up with another set on the same command line.
     pub(super) runs_alone: bool,
     /// The hashes of what Redis needs, as an installation and as an upgrade applies it.
@@ -53,6 +63,31 @@ pub(super) struct State {
     pub(super) owned: Vec<Owned>,
     /// The claims and namespaces that their deployment tool does not prune.
     pub(super) protected: BTreeSet<ObjectKey>,
+}
+
+/// All that a cached verdict depends on. Its findings point to lines.
+#[derive(Hash)]
+struct CacheKey<'a> {
+    content: &'a str,
+    fields: Vec<Vec<&'a String>>,
+    connections: Vec<(&'a [String], &'a str)>,
+    values: Option<Vec<Vec<(String, bool)>>>,
+    lines: Vec<(&'a Path, u64, u64)>,
+}
+
+fn line<'p>(place: &'p Place, version: &Version) -> (&'p Path, u64, u64) {
+    (version.portable(&place.file), place.line, place.column)
+}
+
+fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &Version) -> String {
+    let of_scenario = |scenario: &Arc<Scenario>| {
+        let Scenario { name, place, steps, tags } = scenario.as_ref();
+        digest((name, line(place, version), steps, tags))
+    };
+    let of_guarantee = |Guarantee { id, promise, reasoning, scenarios }: &Guarantee| {
+        digest((id, promise, reasoning, scenarios.iter().map(of_scenario).collect::<Vec<_>>()))
+    };
+    digest((name, version.portable(path), guarantees.iter().map(of_guarantee).collect::<Vec<_>>()))
 }
 
 impl State {
@@ -76,25 +111,30 @@ impl State {
         let secrets = |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
         let is_exact = candidate.is_none() || upgraded.as_ref().is_some_and(|set| secrets(set) != secrets(&needed.set));
         let compared = |set: &ManifestSet| if is_exact { set.clone() } else { without_versions(set, &applications) };
-        let hashes = format!("{:?}{:?}", compared(&needed.set).hashes(), upgraded.as_ref().map(|set| compared(set).hashes()));
+        let hashes = digest((compared(&needed.set).hashes(), upgraded.as_ref().map(|set| compared(set).hashes())));
         let clients = Applications::of_set(&compared(whole)).fingerprint() + &subject.workers().await.fingerprint();
         // A policy may select a client by its version.
         let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
         // Guarantees are compared with their places in the feature: a change there runs them.
-        let content = format!("{hashes}{:?}{images}{clients}{faults}", subject.system.documents);
-        let lines: Vec<_> = applications.connections.iter().map(|one| (&one.clients, &one.setting, &one.place)).collect();
-        let places = format!("{content}{:?}", needed.set.objects.iter().map(|object| &object.places).collect::<Vec<_>>());
-        let places = format!("{places}{lines:?}{}", subject.releases().map(Releases::values_text).unwrap_or_default());
-        // The folders of a run have names of their own.
-        let folders = [&side.version.program, &side.version.top].map(|folder| folder.display().to_string());
-        let [content, places] = [content, places].map(|text| folders.iter().fold(text, |text, folder| text.replace(folder, "")));
+        let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
+        let surroundings = digest((features, images, clients, faults));
+        let content = digest((&hashes, &surroundings));
+        let lines = needed.set.objects.iter().flat_map(|object| object.places.values());
+        let lines = lines.chain(applications.connections.iter().map(|one| &one.place));
+        let lines = lines.chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
+        let places = digest(CacheKey {
+            content: &content,
+            fields: needed.set.objects.iter().map(|object| object.places.keys().collect()).collect(),
+            connections: applications.connections.iter().map(|one| (&one.clients[..], &*one.setting)).collect(),
+            values: subject.releases().map(Releases::values),
+            lines: lines.map(|place| line(place, side.version)).collect(),
+        });
         let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
         let claims = redis.iter().flat_map(|key| claims(whole, key)).collect();
         let redis = redis.into_iter().map(ToString::to_string).chain(resources.iter().map(|resource| resource.key().to_string())).collect();
         let text = |path: &PathBuf| path.display().to_string();
         let paths: Vec<String> = candidate.map_or_else(|| vec![text(manifests)], |candidate| candidate.paths.iter().map(text).collect());
-        let with: Vec<String> =
-            candidate.iter().flat_map(|candidate| &candidate.with).map(|file| format!("--with={}", text(file))).collect();
+        let with = candidate.map(|candidate| candidate.with.clone()).unwrap_or_default();
         let caches = roles.redis.iter().filter(|one| applications.evident_cache(one).is_some());
         let declared = subject.releases().into_iter().flat_map(|all| &all.declared);
         Some(Self {
@@ -107,6 +147,9 @@ impl State {
             runs_alone: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose),
             paths,
             with,
+            switches: Vec::new(),
+            values: None,
+            surroundings,
             hashes,
             content,
             places,
@@ -118,6 +161,13 @@ impl State {
         })
     }
 
+    /// The arguments of `verify` that add its files and values.
+    pub(super) fn arguments(&self) -> Vec<String> {
+        let with = self.with.iter().map(|file| format!("--with={}", file.display()));
+        let values = self.values.iter().map(|file| format!("--values={}", file.display()));
+        with.chain(self.switches.iter().map(|switch| format!("--set={switch}"))).chain(values).collect()
+    }
+
     /// For each Redis workload, what decides its results: without the objects that only other servers need.
     pub(super) fn by_redis(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::<String, String>::new();
@@ -126,7 +176,7 @@ impl State {
             for redis in &roles.redis {
                 let (mut own, peers) = (roles.clone(), peers(&roles, redis));
                 own.redis.retain(|other| peers.iter().any(|(peer, _)| peer.id == other.server.id));
-                let text = format!("{:?}{}", set.relevant(&own).set.hashes(), self.content.trim_start_matches(&self.hashes));
+                let text = digest((set.relevant(&own).set.hashes(), &self.surroundings));
                 all.entry(redis.server.id.workload.to_string()).or_default().push_str(&text);
             }
         }

@@ -43,8 +43,8 @@ pub(super) async fn of(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<Vec<St
     }
     let mut first_with = BTreeMap::new();
     let of_set = |set: &&Set| {
-        let switches = set.states[1].iter().flat_map(|state| &state.with).filter(|argument| argument.starts_with("--set="));
-        let (name, own) = (switches.fold(set.name.clone(), |name, switch| format!("{name} {switch}")), lines(set, &redactor));
+        let switches = set.states[1].iter().flat_map(|state| &state.switches);
+        let (name, own) = (switches.fold(set.name.clone(), |name, switch| format!("{name} --set={switch}")), lines(set, &redactor));
         let first: &String = first_with.entry(own.clone()).or_insert_with(|| name.clone());
         let own = if *first == name { own } else { vec![format!("the same as in {first}")] };
         own.iter().map(|line| format!("{name}: {line}").replace('\n', " ")).collect::<Vec<_>>()

@@ -2,24 +2,21 @@
 
 use super::{past, request::Request, set::Set, state::State, uses::Uses, version::Version};
 use crate::{
+    base::trust::Confinement,
     config_file::Config,
     manifest::normal,
     scenario::{
         problem::Problem,
-        selection::{Choice, Selection, child_report, child_report::Report},
+        protocol::{self, Call, Comparison, RemarkKind, Results},
+        selection::{Choice, Selection},
     },
     targets::image::is_without_registries,
-    verdicts::{ScenarioResult, Verdict, survival::Event},
+    verdicts::{ScenarioResult, survival::Event},
 };
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    env, fs,
-    path::Path,
-};
-use tokio::process::Command;
+use std::{collections::BTreeSet, fs, hash::Hash, path::Path};
 
 /// Upgrades that run on this machine at the same time, each in a process of its own.
 const AT_ONCE: usize = 4;
@@ -35,12 +32,19 @@ pub(super) struct Runs<'r> {
     pub(super) is_repeat: bool,
 }
 
+/// What is asked of a run beside the manifests.
+#[derive(Hash, PartialEq)]
+struct Options {
+    flags: Vec<String>,
+    comparison: Comparison,
+}
+
 impl Runs<'_> {
     /// For each set its verdict before the change, after it, and of the upgrade; an empty one where nothing was to be tried.
     ///
     /// # Errors
     /// A run gave no report.
-    pub(super) async fn all(&self, sets: &[Set]) -> Result<Vec<[Verdict; 3]>, Problem> {
+    pub(super) async fn all(&self, sets: &[Set]) -> Result<Vec<[Results; 3]>, Problem> {
         let (at_once, [old, new]) = (if self.asked.what.is_local { AT_ONCE } else { 1 }, self.versions);
         let upgrades = stream::iter(sets).map(|set| upgrade(new, set, self)).buffered(at_once).try_collect::<Vec<_>>();
         let (before, after) = (verdicts(old, sets, self), verdicts(new, sets, self));
@@ -55,23 +59,27 @@ impl Runs<'_> {
         Selection { guarantees: self.guarantees.to_vec(), ..version.what(self.asked) }
     }
 
-    fn options(&self, what: &Selection, set: &Set) -> Vec<String> {
-        let unchanged = set.unchanged().iter().map(|redis| format!("--unchanged={redis}")).collect();
-        [what.options(self.asked.config.as_deref()), unchanged, Uses::of(set, self.configs).options()].concat()
+    fn options(&self, version: &Version, what: &Selection, set: &Set) -> Options {
+        let uses = Uses::of(set, self.configs);
+        let mut flags = what.options(self.asked.config.as_deref());
+        flags.extend((!uses.are_all_caches).then(|| "--all-findings".to_owned()));
+        let comparison =
+            Comparison { uses: uses.stated, unchanged: set.unchanged(), releases: version.selected.clone(), is_old_supplied: false };
+        Options { flags, comparison }
     }
 
     /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it.
-    fn key(&self, side: usize, content: &str, options: &[String]) -> String {
-        past::key(&format!("{content}{:?}", self.configs[side].limits), options)
+    fn key(&self, side: usize, content: impl Hash, options: &Options) -> String {
+        past::key((content, &self.configs[side].limits, options))
     }
 
-    fn cached(&self, key: &str) -> Option<Verdict> {
+    fn cached(&self, key: &str) -> Option<Results> {
         if self.is_repeat { None } else { past::read(key) }
     }
 }
 
 /// A Redis that the change does not touch decides nothing, even if it ran.
-fn without_unchanged(mut verdicts: [Verdict; 3], set: &Set) -> [Verdict; 3] {
+fn without_unchanged(mut verdicts: [Results; 3], set: &Set) -> [Results; 3] {
     let unchanged = set.unchanged();
     for verdict in &mut verdicts {
         verdict.scenarios.retain(|scenario| scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis)));
@@ -79,38 +87,28 @@ fn without_unchanged(mut verdicts: [Verdict; 3], set: &Set) -> [Verdict; 3] {
     verdicts
 }
 
-/// Whether a remark says that a program of this machine ran for an image.
-pub(super) fn names_a_stand_in(remark: &str) -> bool {
-    remark.contains(" in its place")
-}
-
-/// Why a new image is not tested, if its registry was asked in vain.
-pub(super) fn failed_pull(image: &str, remarks: &[String]) -> Option<String> {
-    let remark = remarks.iter().find(|remark| remark.starts_with(&format!("{image}: ")) && remark.contains(" in its place: "))?;
-    Some(format!("the new image was not tested: {remark}"))
-}
-
-fn cache_unless_pull_failed(key: &str, verdict: &Verdict) {
+fn cache_unless_pull_failed(key: &str, verdict: &Results) {
     // The registry may give the image next time.
-    if is_without_registries() || !verdict.remarks.iter().any(|remark| remark.contains(" in its place: ")) {
+    if is_without_registries() || !verdict.remarks.iter().any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. })) {
         past::keep(key, verdict);
     }
 }
 
 /// Applies the set as it is after the change over the set as it was.
-async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Verdict, Problem> {
+async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Results, Problem> {
     let is_asked =
         (runs.events.is_empty() || runs.events.iter().any(|choice| choice.includes(Event::Upgrade))) && runs.what(version).takes("GEN-9");
-    let [Some(old), Some(new)] = &set.states else { return Ok(Verdict::default()) };
+    let [Some(old), Some(new)] = &set.states else { return Ok(Results::default()) };
     let running = [old, new].map(|state| state.running.hashes());
     if !is_asked || old.hashes == new.hashes && running[0] == running[1] {
-        return Ok(Verdict::default());
+        return Ok(Results::default());
     }
     let what = runs.what(version).of_a_path();
-    let mut options = runs.options(&what, set);
-    options.extend(["--event".into(), Event::Upgrade.to_string(), "--from-supplied".into()]);
-    let key = |options: &[String]| runs.key(1, &format!("{}{}{}{running:?}", set.name, old.content, new.places), options);
-    if let Some(known) = runs.cached(&key(&options)) {
+    let mut options = runs.options(version, &what, set);
+    options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
+    options.comparison.is_old_supplied = true;
+    let key = || runs.key(1, (&set.name, &old.content, &new.places, &running), &options);
+    if let Some(known) = runs.cached(&key()) {
         return Ok(known);
     }
     // The old manifests are rendered already, with their own values.
@@ -122,14 +120,14 @@ async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Verdic
     let as_path =
         |name: &String| if version.folder.join(name).exists() && !name.contains('/') { format!("./{name}") } else { name.clone() };
     let paths: Vec<String> = new.paths.iter().map(as_path).collect();
-    let report = run(version, &paths, &[&options[..], &new.with, &from].concat(), &what.evidence).await?;
+    let report = run(version, &paths, &options, &[&new.arguments()[..], &from].concat(), &what.evidence).await?;
     let mut report = serde_json::json!(report);
     name_the_base(&mut report, &from[1]);
-    let report: Verdict = serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
+    let report: Results = serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
     let system = set.names[1].clone().unwrap_or_default();
     let scenarios = report.scenarios.into_iter().map(|scenario| ScenarioResult { system: system.clone(), ..scenario }).collect();
-    let verdict = Verdict { scenarios, ..report };
-    cache_unless_pull_failed(&key(&options), &verdict);
+    let verdict = Results { scenarios, ..report };
+    cache_unless_pull_failed(&key(), &verdict);
     Ok(verdict)
 }
 
@@ -152,45 +150,59 @@ fn name_the_base(report: &mut Value, file: &str) {
     }
 }
 
+/// The sets of one run, each with its index.
+struct Batch<'s> {
+    options: Options,
+    /// The index of a set that shares its run with no other.
+    alone: Option<usize>,
+    group: Vec<(usize, &'s State)>,
+}
+
 /// What each set came to in a version.
-async fn verdicts(version: &Version, sets: &[Set], runs: &Runs<'_>) -> Result<Vec<Verdict>, Problem> {
+async fn verdicts(version: &Version, sets: &[Set], runs: &Runs<'_>) -> Result<Vec<Results>, Problem> {
     let (side, what) = (version.side, runs.what(version));
     let named: Vec<Choice> = runs.events.iter().copied().filter(|choice| *choice != Choice::One(Event::Upgrade)).collect();
     if named.is_empty() && !runs.events.is_empty() {
-        return Ok(vec![Verdict::default(); sets.len()]);
+        return Ok(vec![Results::default(); sets.len()]);
     }
-    let options_of = |set: &Set| -> Vec<String> {
+    let options_of = |set: &Set| -> Options {
         let mut events = named.clone();
         if (named.is_empty() || named.contains(&Choice::Default)) && what.limited_by().is_empty() {
             events.extend(set.touched_events().into_iter().map(Choice::One));
             events.extend((named.is_empty() && !events.is_empty()).then_some(Choice::Default));
         }
         let events = events.into_iter().flat_map(|event| ["--event".to_owned(), event.to_string()]);
-        runs.options(&what, set).into_iter().chain(events).collect()
+        let mut options = runs.options(version, &what, set);
+        options.flags.extend(events);
+        options
     };
     // A pull changes what the images of the cache are, and with them the key.
-    let key = |set: &Set, options: &[String]| Some(runs.key(side, &set.states[side].as_ref()?.places, options));
-    let (mut verdicts, mut missing) = (Vec::new(), BTreeMap::<(Vec<String>, Option<usize>), Vec<(usize, &State)>>::new());
+    let key = |set: &Set, options: &Options| Some(runs.key(side, &set.states[side].as_ref()?.places, options));
+    let (mut verdicts, mut missing) = (Vec::new(), Vec::<Batch<'_>>::new());
     for (index, set) in sets.iter().enumerate() {
         let options = options_of(set);
-        let known = key(set, &options).map_or_else(|| Some(Verdict::default()), |key| runs.cached(&key));
+        let known = key(set, &options).map_or_else(|| Some(Results::default()), |key| runs.cached(&key));
         if let (None, Some(state)) = (&known, &set.states[side]) {
-            missing.entry((options, state.runs_alone.then_some(index))).or_default().push((index, state));
+            let alone = state.runs_alone.then_some(index);
+            match missing.iter_mut().find(|batch| batch.options == options && batch.alone == alone) {
+                Some(batch) => batch.group.push((index, state)),
+                None => missing.push(Batch { options, alone, group: vec![(index, state)] }),
+            }
         }
         verdicts.push(known.unwrap_or_default());
     }
-    for ((options, alone), group) in missing {
+    for Batch { options, alone, group } in missing {
         let (names, with) = match (alone, group.as_slice()) {
-            (Some(_), [(_, state)]) => (state.paths.clone(), &state.with[..]),
+            (Some(_), [(_, state)]) => (state.paths.clone(), state.arguments()),
             // An overlay may start from the same state as its base.
-            _ => (group.iter().map(|(_, state)| &state.name).collect::<BTreeSet<_>>().into_iter().cloned().collect(), &[][..]),
+            _ => (group.iter().map(|(_, state)| &state.name).collect::<BTreeSet<_>>().into_iter().cloned().collect(), Vec::new()),
         };
-        let report = run(version, &names, &[&options, with].concat(), &what.evidence).await?;
+        let report = run(version, &names, &options, &with, &what.evidence).await?;
         for (index, state) in group {
             let is_own = |scenario: &&ScenarioResult| normal(scenario.system.as_ref()) == normal(state.name.as_ref());
             let named = |scenario: &ScenarioResult| ScenarioResult { system: state.name.clone(), ..scenario.clone() };
             let scenarios = report.scenarios.iter().filter(is_own).map(named).collect();
-            verdicts[index] = Verdict { scenarios, remarks: report.remarks.clone(), interrupted: report.interrupted };
+            verdicts[index] = Results { scenarios, remarks: report.remarks.clone(), interrupted: report.interrupted };
             if let Some(key) = key(&sets[index], &options) {
                 cache_unless_pull_failed(&key, &verdicts[index]);
             }
@@ -199,32 +211,25 @@ async fn verdicts(version: &Version, sets: &[Set], runs: &Runs<'_>) -> Result<Ve
     Ok(verdicts)
 }
 
-async fn run(version: &Version, names: &[String], options: &[String], evidence: &Path) -> Result<Verdict, Problem> {
-    let program = env::current_exe().context("this program cannot be started again")?;
-    let mut command = Command::new(program);
-    command.args(["verify", "--for-comparison"]).args(options).args(["--format", "json", "--color", "never", "--evidence"]).arg(evidence);
-    // A comparison must not depend on timing.
-    command.args(["--no-config-limits", "--"]).args(names);
-    if let Some(confinement) = &version.confinement {
-        command.env_clear().envs(confinement.environment());
-    }
-    let output = child_report::output(command.current_dir(&version.folder)).await?;
-    // What cannot run is compared without a run.
-    let without_untested = |mut verdict: Verdict| {
-        let is_untested = |scenario: &ScenarioResult| {
-            scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.untested.contains(&survival.redis))
-        };
-        verdict.scenarios.retain(|scenario| !is_untested(scenario));
-        verdict
+async fn run(version: &Version, names: &[String], options: &Options, files: &[String], evidence: &Path) -> Result<Results, Problem> {
+    // A comparison must not depend on timing, so the limits of the config file are left out.
+    let own = ["--evidence", &evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
+    let call = Call {
+        request: protocol::Request::Compare(options.comparison.clone()),
+        arguments: &[&options.flags[..], files, &own, names].concat(),
+        folder: &version.folder,
+        environment: version.confinement.as_ref().map(Confinement::environment),
+        shows_log: false,
     };
-    serde_json::from_slice(&output.stdout).map(Report::into_verdict).map(without_untested).map_err(|error| {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let stderr = stderr.lines().skip_while(|line| !line.starts_with("error: ")).collect::<Vec<_>>().join("\n");
-        let stderr =
-            if stderr.is_empty() { format!("it gave no report: {error}") } else { stderr.trim_start_matches("error: ").to_owned() };
-        Problem::from(anyhow::anyhow!(
-            "the manifests could not be tested as they were {} the change\n{stderr}",
-            ["before", "after"][version.side]
-        ))
-    })
+    let ended = call.run(|_, _| {}).await?;
+    let Some((mut results, _)) = ended.results else {
+        let when = ["before", "after"][version.side];
+        return Err(anyhow::anyhow!("the manifests could not be tested as they were {when} the change\n{}", ended.failure()).into());
+    };
+    // What cannot run is compared without a run.
+    let is_untested = |scenario: &ScenarioResult| {
+        scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.untested.contains(&survival.redis))
+    };
+    results.scenarios.retain(|scenario| !is_untested(scenario));
+    Ok(results)
 }

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Uses {
     /// What `verify` is to take for `uses`; `None` if both config files say that.
-    stated: Option<BTreeMap<String, Use>>,
+    pub(super) stated: Option<BTreeMap<String, Use>>,
     /// The workloads of the base that may lose their data.
     pub(super) caches: Vec<ObjectKey>,
-    are_all_caches: bool,
+    pub(super) are_all_caches: bool,
     /// One sentence for each Redis that the change states another use for.
     pub(super) restated: Vec<String>,
 }
@@ -47,12 +47,6 @@ impl Uses {
         }
         uses.are_all_caches = !after.is_empty() && before.iter().chain(&after).all(|key| config.stated_use(key) == Some(Use::Cache));
         Self { stated: Some(config.uses).filter(|stated| *stated != old.uses || *stated != new.uses), ..uses }
-    }
-
-    /// The arguments of `verify`.
-    pub(super) fn options(&self) -> Vec<String> {
-        let stated = self.stated.iter().map(|stated| format!("--uses={}", serde_json::json!(stated)));
-        stated.chain((!self.are_all_caches).then(|| "--all-findings".into())).collect()
     }
 }
 

@@ -74,6 +74,11 @@ impl Version {
         Some(normal(&self.folder.join(path)).strip_prefix(&self.top).ok()?.to_owned())
     }
 
+    /// A path without the folders of this run, whose names differ from run to run.
+    pub(super) fn portable<'p>(&self, path: &'p Path) -> &'p Path {
+        path.strip_prefix(&self.program).or_else(|_| path.strip_prefix(&self.top)).unwrap_or(path)
+    }
+
     /// Enters the folder: manifests and the config file name each other by relative paths.
     pub(super) fn enter(&self) -> Result<(), Problem> {
         Ok(env::set_current_dir(&self.folder).map_err(anyhow::Error::from)?)

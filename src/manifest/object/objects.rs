@@ -4,7 +4,7 @@ use super::{
     json::{controller, text},
     kinds, pointer, schema,
 };
-use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey};
+use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 
@@ -131,6 +131,12 @@ impl ManifestSet {
         }
     }
 
+    /// The remarks on the definitions of an object that another one replaces. The released set has no other field for them.
+    pub(crate) fn replaced_definitions(&self, key: &ObjectKey) -> impl Iterator<Item = &(Place, String)> {
+        let start = defined_again(key);
+        self.remarks.iter().filter(move |(_, words)| words.starts_with(&start))
+    }
+
     /// Keeps the last of objects with the same key, as a cluster does, and none of a sub-folder, which may be an old copy; said only where they
     /// differ.
     fn keep_the_last(&mut self) {
@@ -157,13 +163,17 @@ impl ManifestSet {
                 } else {
                     "the last one is applied, as with `kubectl apply`"
                 };
-                let words = format!("{} is defined again at {}: {why}", object.key(), kept.place);
+                let words = format!("{}{}: {why}", defined_again(&object.key()), kept.place);
                 self.remarks.push((object.place.clone(), words));
             }
         }
         let mut is_kept = is_kept.into_iter();
         self.objects.retain(|_| is_kept.next() == Some(true));
     }
+}
+
+fn defined_again(key: &ObjectKey) -> String {
+    format!("{key} is defined again at ")
 }
 
 /// Whether an `apiVersion` is of the API server itself, and no operator's or other tool's.

@@ -9,7 +9,7 @@ use crate::{
     plan::{built_in::BuiltIn, mutants::Mutant, spec::Scenario},
     report::evidence::slug,
     survival::{events::Needs, run::unmet_need},
-    targets::{Target, TargetError},
+    targets::{Target, TargetError, image::Replacement},
     verdicts::survival,
 };
 use async_trait::async_trait;
@@ -70,6 +70,12 @@ pub trait Provider: Send + Sync {
 
     /// What the reader must know of the places as a whole.
     fn remarks(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The images for which a program of this machine ran.
+    #[doc(hidden)]
+    fn replacements(&self) -> Vec<Replacement> {
         Vec::new()
     }
 

@@ -14,6 +14,7 @@ pub(crate) struct Charts {
     pub(crate) release_name: Option<String>,
     pub(crate) release_namespace: Option<String>,
     pub(crate) releases: Vec<String>,
+    /// The only releases that a comparison renders.
     pub(crate) rendered: Vec<String>,
 }
 
@@ -31,7 +32,6 @@ impl Charts {
             [("--version", &self.chart_version), ("--release-name", &self.release_name), ("--release-namespace", &self.release_namespace)];
         let single = single.into_iter().filter_map(|(flag, value)| Some((flag, value.clone()?)));
         let releases = self.releases.iter().map(|name| ("--release", name.clone()));
-        let rendered = self.rendered.iter().map(|name| ("--render", name.clone()));
-        set.chain(single).chain(releases).chain(rendered).flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
+        set.chain(single).chain(releases).flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
     }
 }

@@ -1,7 +1,6 @@
 //! What the user chose to test, and where: systems or paths, values, guarantees and the target. It parses no command line.
 
 mod charts;
-pub(crate) mod child_report;
 mod choice;
 pub(crate) mod home;
 mod subjects;

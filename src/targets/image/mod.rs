@@ -32,10 +32,10 @@ use redis::Redis;
 use registry::Source;
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 /// The image of the client pod: this very program.
@@ -84,6 +84,17 @@ pub struct Programs {
     chosen: Vec<Chosen>,
     /// Where images come from; without it programs of this machine stand for them.
     source: Option<Arc<Source>>,
+    /// Those that were reported so far, by any copy.
+    replacements: Arc<Mutex<BTreeSet<Replacement>>>,
+}
+
+/// A program of this machine that runs for an image.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Replacement {
+    pub(crate) image: String,
+    pub(crate) remark: String,
+    /// This process asked the registry in vain.
+    pub(crate) pull_failed: bool,
 }
 
 /// What the user lets stand for the images of a pattern.
@@ -100,7 +111,7 @@ impl Programs {
     /// in `images` goes first: image → program.
     pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
         let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
-        let found = Self { own, built_ins, redis: Redis::find(), chosen: Vec::new(), source: None };
+        let found = Self { own, built_ins, redis: Redis::find(), chosen: Vec::new(), source: None, replacements: Arc::default() };
         images.iter().fold(found, |programs, (image, program)| programs.with(image, program))
     }
 
@@ -112,7 +123,14 @@ impl Programs {
     /// Nothing stands for anything.
     #[cfg(test)]
     pub(super) fn none() -> Self {
-        Self { own: PathBuf::new(), built_ins: BuiltIns::default(), redis: Err("none".into()), chosen: Vec::new(), source: None }
+        Self {
+            own: PathBuf::new(),
+            built_ins: BuiltIns::default(),
+            redis: Err("none".into()),
+            chosen: Vec::new(),
+            source: None,
+            replacements: Arc::default(),
+        }
     }
 
     /// Lets `program`, by its path or its name in PATH, stand for the images that `pattern` (`registry/name:tag`, with `*`) matches; it is
@@ -189,8 +207,19 @@ impl Programs {
             Some(Err(missing)) => Some(missing.reason),
             None => None,
         };
+        let remark = self.replacement_remark(image, reason.as_deref())?;
+        let replacement = Replacement { image: image.to_owned(), remark: remark.clone(), pull_failed: reason.is_some() };
+        self.replacements.lock().unwrap_or_else(PoisonError::into_inner).insert(replacement);
+        Some(remark)
+    }
+
+    pub(crate) fn replacements(&self) -> Vec<Replacement> {
+        self.replacements.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    fn replacement_remark(&self, image: &str, reason: Option<&str>) -> Option<String> {
         let reference = ImageRef::parse(image);
-        let because = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        let because = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         if shell::is_shell(&reference) && self.chosen_for(&reference).is_none() {
             return Some(format!("{image}: the shell and the tools of this machine run in its place{because}"));
         }
@@ -390,7 +419,14 @@ mod tests {
 
     fn programs() -> Programs {
         let redis = Redis { server: "/usr/bin/redis-server".into(), version: "7.0.15".into(), others: BTreeMap::new() };
-        Programs { own: "/opt/x/redis-conformance".into(), built_ins: BUILT_INS, redis: Ok(vec![redis]), chosen: Vec::new(), source: None }
+        Programs {
+            own: "/opt/x/redis-conformance".into(),
+            built_ins: BUILT_INS,
+            redis: Ok(vec![redis]),
+            chosen: Vec::new(),
+            source: None,
+            replacements: Arc::default(),
+        }
     }
 
     #[rstest]

@@ -52,7 +52,9 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
         draft.remark(format!("{made} is in no file ({}): made for this run", spots([&place])));
     }
     for (name, places) in runtimes {
-        draft.remark(format!("RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its place", spots(&places)));
+        let remark = format!("RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its place", spots(&places));
+        draft.other_runtimes.push(remark.clone());
+        draft.remark(remark);
     }
 }
 

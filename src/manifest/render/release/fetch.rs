@@ -2,7 +2,7 @@
 
 use super::{ChartOptions, Remote};
 use crate::{
-    base::{redact::Redactor, trust, trust::REMEDY},
+    base::{redact::Redactor, trust},
     manifest::{
         object::json::text,
         render::{hosts, hosts::Failure, program},
@@ -45,7 +45,7 @@ impl Remote {
         }
         let chart = format!("the chart {} from {}", [&*self.name, &self.version].join(" ").trim_end(), without_login(repository));
         if !trust::admits_reference(repository) {
-            return Err(format!("{chart} was not pulled, because the base does not use that repository; {REMEDY}"));
+            return Err(trust::refuse(&format!("{chart} was not pulled, because the base does not use that repository")));
         }
         let cache = options.cache.ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
         let archive = cache.join(format!("{:x}.tgz", Sha256::digest(format!("{repository} {} {}", self.name, self.version))));

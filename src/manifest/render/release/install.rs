@@ -132,13 +132,26 @@ impl Releases {
         }
     }
 
-    /// The user's values with their lines, to which findings point.
-    pub(crate) fn values_text(&self) -> String {
-        self.installed
-            .iter()
-            .map(|Installed { prepared, place, .. }| format!("{:?}", (&prepared.values, &prepared.set, place)))
-            .collect::<Vec<_>>()
-            .concat()
+    /// The user's values of each chart, as text.
+    pub(crate) fn values(&self) -> Vec<Vec<(String, bool)>> {
+        let of_chart = |Installed { prepared, .. }: &Installed| {
+            let files = prepared.values.iter().map(|object| (object.json.to_string(), false));
+            files.chain(prepared.set.iter().map(|set| (set.text.clone(), set.is_string))).collect()
+        };
+        self.installed.iter().map(of_chart).collect()
+    }
+
+    /// The lines of those values and of their declarations, to which findings point.
+    pub(crate) fn places_of_values(&self) -> impl Iterator<Item = &Place> {
+        self.installed.iter().flat_map(|Installed { prepared, place, .. }| {
+            let files = prepared.values.iter().flat_map(|object| object.places.values().chain([&object.place]));
+            files.chain(prepared.set.iter().flat_map(|set| &set.place)).chain(place)
+        })
+    }
+
+    /// Where files of values have a second document.
+    pub(crate) fn second_documents(&self) -> impl Iterator<Item = &Place> {
+        self.installed.iter().flat_map(|installed| &installed.prepared.second_documents)
     }
 
     /// Adds the declared charts to `all`. `beside` has the other objects of their set.

@@ -26,7 +26,7 @@ pub(super) struct Prepared {
     /// The same as texts for Helm, one for each file.
     texts: Vec<String>,
     /// Where the second document of a values file begins.
-    second_documents: Vec<Place>,
+    pub(super) second_documents: Vec<Place>,
     pub(super) set: Vec<Set>,
     is_templated: bool,
     keeps_secrets: bool,

@@ -2,7 +2,9 @@
 
 use crate::{
     base::trust,
-    manifest::{Completed, ManifestSet, Place, Surroundings, applications::Applications, complete, compose, home, neighbourhood},
+    manifest::{
+        Completed, ManifestSet, Place, Surroundings, applications::Applications, complete_with_runtimes, compose, home, neighbourhood,
+    },
     plan::mutants::Change,
     scenario::{
         case::Variant,
@@ -122,7 +124,9 @@ impl Stage {
         let target = self.target().await?;
         let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
-        Ok(complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks }))
+        let (completed, other_runtimes) = complete_with_runtimes(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
+        self.case.subject.note_other_runtimes(other_runtimes);
+        Ok(completed)
     }
 
     fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {

@@ -1,0 +1,46 @@
+//! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`, `fix` and test programs.
+//!
+//! The request is one argument, so it follows the command into the node and into a container. The reply is one line of JSON on standard
+//! output for each [`Message`]. Both carry the version of the program that wrote them.
+
+mod child;
+mod reply;
+mod request;
+
+pub(crate) use child::{Call, Ended, PROGRAM};
+pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
+pub(crate) use request::{Comparison, Request};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Its shape never changes, so that any two versions of the program recognise each other.
+#[derive(Serialize, Deserialize)]
+struct Envelope<T> {
+    #[serde(rename = "redis-conformance")]
+    version: String,
+    body: T,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error("it is not from redis-conformance")]
+    Foreign,
+    #[error("it is from redis-conformance {0}, and this is {VERSION}; use one version for both")]
+    OtherVersion(String),
+    #[error("it is from another build of redis-conformance {VERSION} ({0}); use one build for both")]
+    OtherBuild(serde_json::Error),
+}
+
+fn encode(body: &impl Serialize) -> serde_json::Result<String> {
+    serde_json::to_string(&Envelope { version: VERSION.to_owned(), body })
+}
+
+fn decode<T: DeserializeOwned>(line: &str) -> Result<T, DecodeError> {
+    let Ok(Envelope { version, body }) = serde_json::from_str::<Envelope<Value>>(line) else { return Err(DecodeError::Foreign) };
+    if version != VERSION {
+        return Err(DecodeError::OtherVersion(version));
+    }
+    serde_json::from_value(body).map_err(DecodeError::OtherBuild)
+}

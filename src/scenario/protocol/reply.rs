@@ -1,0 +1,79 @@
+//! What a run tells its caller.
+
+use super::encode;
+use crate::verdicts::{ScenarioResult, Verdict};
+use serde::{Deserialize, Serialize};
+use std::io::{self, Write as _};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Message {
+    /// A line that says what a long run waits for.
+    Waiting(String),
+    /// All scenarios of a test have ended.
+    Test { name: String, outcome: TestOutcome },
+    /// The report, in the format of `--format`.
+    Report(String),
+    /// What a comparison came to, and why the run has its exit code.
+    Finished { results: Results, reason: String },
+    /// The command failed, with all causes. It may follow the results, if cleaning up failed.
+    Failed(String),
+}
+
+impl Message {
+    pub(crate) fn line(&self) -> serde_json::Result<String> {
+        encode(self)
+    }
+
+    pub(crate) fn send(&self) -> io::Result<()> {
+        writeln!(io::stdout(), "{}", self.line()?)
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TestOutcome {
+    /// `notes` are what "ok" would hide: warnings, tolerated losses and second attempts.
+    Passed {
+        notes: Vec<String>,
+    },
+    /// Nothing failed, but the target could not run every scenario.
+    Incomplete {
+        reason: String,
+    },
+    Failed {
+        report: String,
+    },
+}
+
+/// A verdict whose remarks say what they are about.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Results {
+    pub(crate) scenarios: Vec<ScenarioResult>,
+    pub(crate) remarks: Vec<Remark>,
+    pub(crate) interrupted: bool,
+}
+
+impl Results {
+    pub(crate) fn into_verdict(self) -> Verdict {
+        let remarks = self.remarks.into_iter().map(|remark| remark.text).collect();
+        Verdict { scenarios: self.scenarios, remarks, interrupted: self.interrupted }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Remark {
+    pub(crate) text: String,
+    pub(crate) kind: RemarkKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RemarkKind {
+    Note,
+    /// Something else ran for an image or a container runtime.
+    StandIn,
+    /// A program of this machine ran, because the registry did not give the image.
+    FailedPull {
+        image: String,
+    },
+    /// Something was left out, because the change is not trusted.
+    Refusal,
+}

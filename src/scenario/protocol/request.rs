@@ -1,0 +1,48 @@
+//! What a caller asks of a run, beside the flags that a user could give too.
+
+use super::{DecodeError, decode, encode};
+use crate::config_file::Use;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, ffi::OsStr, str::FromStr};
+
+/// The hidden flag of `verify` that carries the request.
+const FLAG: &str = "--request=";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with the results.
+    Compare(Comparison),
+    /// Test all that the config file names. The reply has the outcome of each test as it comes.
+    Tests { skipped: Vec<String> },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    /// Replaces `uses` of the config file.
+    pub(crate) uses: Option<BTreeMap<String, Use>>,
+    /// Redis workloads whose events are skipped, if there are others.
+    pub(crate) unchanged: Vec<String>,
+    /// The only releases to render, also within other releases; all if empty.
+    pub(crate) releases: Vec<String>,
+    /// The manifests of `--from` already hold their version of the objects of `--with`.
+    pub(crate) is_old_supplied: bool,
+}
+
+impl Request {
+    pub(super) fn argument(&self) -> serde_json::Result<String> {
+        Ok(format!("{FLAG}{}", encode(self)?))
+    }
+
+    /// Whether an argument is a request, even one that this version cannot read.
+    pub(crate) fn is_argument(argument: &OsStr) -> bool {
+        argument.as_encoded_bytes().starts_with(FLAG.as_bytes())
+    }
+}
+
+impl FromStr for Request {
+    type Err = DecodeError;
+
+    fn from_str(text: &str) -> Result<Self, DecodeError> {
+        decode(text)
+    }
+}
