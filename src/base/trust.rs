@@ -7,7 +7,7 @@ use std::{
     env,
     ffi::OsString,
     path::{Component, Path, PathBuf},
-    sync::{LazyLock, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 /// Passes the confinement on to a child process, as JSON.
@@ -45,23 +45,124 @@ pub(crate) struct Confinement {
     pub(crate) refusals: BTreeSet<String>,
 }
 
-/// A value that cannot be read admits nothing.
-static CURRENT: LazyLock<Mutex<Option<Confinement>>> = LazyLock::new(|| {
-    let nothing = || Confinement { top: "/nonexistent".into(), ..Confinement::default() };
-    Mutex::new(env::var(VARIABLE).ok().map(|json| serde_json::from_str(&json).unwrap_or_else(|_| nothing())))
-});
+/// What manifests and features may reach. Clones share what they record. It has no default: each reader must be given one.
+#[derive(Clone, Debug)]
+pub(crate) struct Trust(Option<Arc<Mutex<Confinement>>>);
 
-fn with<T>(read: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(read)
-}
+impl Trust {
+    /// What the caller of this process allows: everything, unless that is a `gate`. Only commands and released functions start from it.
+    pub(crate) fn inherited() -> Self {
+        Self::of_variable(env::var_os(VARIABLE))
+    }
 
-/// Confines this process from now on, and returns the previous confinement with what it recorded.
-pub(crate) fn replace(confinement: Option<Confinement>) -> Option<Confinement> {
-    std::mem::replace(&mut CURRENT.lock().unwrap_or_else(PoisonError::into_inner), confinement)
-}
+    /// A value that cannot be read admits nothing.
+    fn of_variable(value: Option<OsString>) -> Self {
+        let Some(json) = value else { return Self(None) };
+        let nothing = |_| Confinement { top: "/nonexistent".into(), ..Confinement::default() };
+        Self::confined(serde_json::from_slice(json.as_encoded_bytes()).unwrap_or_else(nothing))
+    }
 
-pub(crate) fn is_confined() -> bool {
-    with(|_| ()).is_some()
+    pub(crate) fn confined(confinement: Confinement) -> Self {
+        Self(Some(Arc::new(Mutex::new(confinement))))
+    }
+
+    fn with<T>(&self, read: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
+        self.0.as_ref().map(|confinement| read(&mut confinement.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+
+    pub(crate) fn is_confined(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Admits what the base has used so far.
+    pub(crate) fn admit_as(&self, base: &Self) {
+        let Some(of_base) = base.with(|confinement| confinement.clone()) else { return };
+        self.with(|own| *own = Confinement { top: own.top.clone(), is_base: false, ..of_base });
+    }
+
+    pub(crate) fn is_inside(&self, path: &Path) -> bool {
+        self.with(|confinement| confinement.top.clone()).is_none_or(|top| resolved(path).starts_with(top))
+    }
+
+    /// Whether the path is in the repository, or the base uses it too.
+    pub(crate) fn admits_path(&self, path: &Path) -> bool {
+        self.is_inside(path) || self.admits_reference(&resolved(path).display().to_string())
+    }
+
+    /// Whether the base has the same reference.
+    pub(crate) fn admits_reference(&self, reference: &str) -> bool {
+        self.with(|confinement| {
+            if confinement.is_base {
+                confinement.references.insert(reference.to_owned());
+            }
+            confinement.references.contains(reference)
+        })
+        .unwrap_or(true)
+    }
+
+    /// Records a refusal, and gives it with its remedy.
+    pub(crate) fn refuse(&self, what: &str) -> String {
+        let refusal = format!("{what}; {REMEDY}");
+        self.with(|confinement| confinement.refusals.insert(refusal.clone()));
+        refusal
+    }
+
+    /// Records that a path was not read, and says why.
+    pub(crate) fn refuse_path(&self, path: &Path) -> String {
+        self.refuse(&format!("{} may be outside the repository and was not read", path.display()))
+    }
+
+    pub(crate) fn refusals(&self) -> BTreeSet<String> {
+        self.with(|confinement| confinement.refusals.clone()).unwrap_or_default()
+    }
+
+    /// Admits a shell script and the variables that it names, if it is of the base.
+    pub(crate) fn record_script(&self, script: &str) {
+        self.with(|confinement| {
+            if confinement.is_base {
+                confinement.scripts.insert(hash(script));
+                confinement.variables.extend(variables_named_in(script));
+            }
+        });
+    }
+
+    /// Whether it is confined, and some shell scripts may run.
+    pub(crate) fn has_scripts(&self) -> bool {
+        self.with(|confinement| !confinement.scripts.is_empty()).unwrap_or(false)
+    }
+
+    /// Refuses all scripts from now on, because they might run this changed file.
+    pub(crate) fn note_altered_program(&self, file: &Path) {
+        self.with(|confinement| confinement.altered_program = Some(file.to_owned()));
+    }
+
+    /// Checks a script that is to run outside any pod.
+    ///
+    /// # Errors
+    /// Why it may not run.
+    pub(crate) fn admit_script(&self, script: &str) -> Result<(), String> {
+        let refusal = self.with(|confinement| match &confinement.altered_program {
+            _ if confinement.is_base => None,
+            _ if !confinement.scripts.contains(&hash(script)) => Some("adds or alters these shell commands, which would run".to_owned()),
+            file => file.as_ref().map(|file| format!("alters {}, which these shell commands could run", file.display())),
+        });
+        refusal.flatten().map_or(Ok(()), |what| Err(self.refuse(&format!("the change {what} outside any pod"))))
+    }
+
+    /// Records the variables that a Compose file of the base names.
+    pub(crate) fn note_compose_variables(&self, text: &str) {
+        self.with(|confinement| confinement.compose_variables.extend(variables_named_in(text).filter(|_| confinement.is_base)));
+    }
+
+    /// The variables of a child process, which is then confined too; `None` if it may have all.
+    pub(crate) fn environment(&self) -> Option<Environment> {
+        self.with(|confinement| confinement.environment())
+    }
+
+    /// The same for Docker Compose, which lets a file read any of them.
+    pub(crate) fn compose_environment(&self) -> Option<Environment> {
+        self.with(|confinement| confinement.select(|name| name == "DOCKER_CONFIG"))
+    }
 }
 
 /// The absolute path, with links followed as far as it exists.
@@ -77,72 +178,8 @@ fn resolved(path: &Path) -> PathBuf {
     whole
 }
 
-pub(crate) fn is_inside(path: &Path) -> bool {
-    with(|confinement| resolved(path).starts_with(&confinement.top)).unwrap_or(true)
-}
-
-/// Whether the path is in the repository, or the base uses it too.
-pub(crate) fn admits_path(path: &Path) -> bool {
-    is_inside(path) || admits_reference(&resolved(path).display().to_string())
-}
-
-/// Whether the base has the same reference.
-pub(crate) fn admits_reference(reference: &str) -> bool {
-    with(|confinement| {
-        if confinement.is_base {
-            confinement.references.insert(reference.to_owned());
-        }
-        confinement.references.contains(reference)
-    })
-    .unwrap_or(true)
-}
-
-/// Records a refusal, and gives it with its remedy.
-pub(crate) fn refuse(what: &str) -> String {
-    let refusal = format!("{what}; {REMEDY}");
-    with(|confinement| confinement.refusals.insert(refusal.clone()));
-    refusal
-}
-
-pub(crate) fn refusals() -> BTreeSet<String> {
-    with(|confinement| confinement.refusals.clone()).unwrap_or_default()
-}
-
-/// Why a path was not read.
-pub(crate) fn outside_message(path: &Path) -> String {
-    refuse(&format!("{} may be outside the repository and was not read", path.display()))
-}
-
 fn hash(script: &str) -> String {
     format!("{:x}", Sha256::digest(script))
-}
-
-/// Admits a shell script and the variables that it names, if it is of the base.
-pub(crate) fn record_script(script: &str) {
-    with(|confinement| {
-        if confinement.is_base {
-            confinement.scripts.insert(hash(script));
-            confinement.variables.extend(variables_named_in(script));
-        }
-    });
-}
-
-/// Checks a script that is to run outside any pod.
-///
-/// # Errors
-/// Why it may not run.
-pub(crate) fn admit_script(script: &str) -> Result<(), String> {
-    let refusal = with(|confinement| match &confinement.altered_program {
-        _ if confinement.is_base => None,
-        _ if !confinement.scripts.contains(&hash(script)) => Some("adds or alters these shell commands, which would run".to_owned()),
-        file => file.as_ref().map(|file| format!("alters {}, which these shell commands could run", file.display())),
-    });
-    refusal.flatten().map_or(Ok(()), |what| Err(refuse(&format!("the change {what} outside any pod"))))
-}
-
-/// Records the variables that a Compose file of the base names.
-pub(crate) fn note_compose_variables(text: &str) {
-    with(|confinement| confinement.compose_variables.extend(variables_named_in(text).filter(|_| confinement.is_base)));
 }
 
 /// The variables of this process that the text names.
@@ -157,8 +194,7 @@ impl Confinement {
         env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed)).collect()
     }
 
-    /// The variables of a child process, which is then confined too.
-    pub(crate) fn environment(&self) -> Environment {
+    fn environment(&self) -> Environment {
         let is_of_a_tool = |name: &str| {
             OF_TOOLS.contains(&name.to_uppercase().as_str()) || PREFIXES_OF_TOOLS.iter().any(|prefix| name.starts_with(prefix))
         };
@@ -168,12 +204,31 @@ impl Confinement {
     }
 }
 
-/// The variables of a tool that this process starts; `None` if it is not confined.
-pub(crate) fn environment() -> Option<Environment> {
-    with(|confinement| confinement.environment())
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// The same for Docker Compose, which lets a file read any of them.
-pub(crate) fn compose_environment() -> Option<Environment> {
-    with(|confinement| confinement.select(|name| name == "DOCKER_CONFIG"))
+    fn of_folder(top: &Path, is_base: bool) -> Trust {
+        Trust::confined(Confinement { top: resolved(top), is_base, ..Confinement::default() })
+    }
+
+    #[test]
+    fn a_change_gets_what_its_base_used_and_passes_that_on_to_a_child() {
+        let top = tempfile::tempdir().unwrap();
+        let [old, new, used, other] = ["old", "new", "used", "other"].map(|name| top.path().join(name));
+        let (base, change) = (of_folder(&old, true), of_folder(&new, false));
+        assert!(base.admits_path(&used) && !change.admits_path(&used));
+        change.admit_as(&base);
+        let variable = change.environment().unwrap().into_iter().rfind(|(name, _)| name == VARIABLE);
+        for trust in [Trust::of_variable(variable.map(|(_, value)| value)), change] {
+            assert_eq!([&new, &used, &old, &other].map(|path| trust.admits_path(path)), [true, true, false, false]);
+            let refusal = trust.admit_script("true").unwrap_err();
+            assert!(trust.refusals().contains(&refusal));
+        }
+    }
+
+    #[test]
+    fn a_confinement_that_cannot_be_read_admits_nothing() {
+        assert!(!Trust::of_variable(Some("{".into())).admits_path(Path::new(".")));
+    }
 }

@@ -1,6 +1,6 @@
 //! The flags for Helm charts.
 
-use crate::scenario::selection::Charts;
+use crate::{manifest::GivenSecrets, scenario::selection::Charts};
 use clap::Args;
 
 #[derive(Clone, Debug, Args)]
@@ -24,11 +24,14 @@ pub(super) struct ChartFlags {
     /// Of the Flux, Argo CD and helmfile releases, test only this one. Can be repeated.
     #[arg(long = "release", value_name = "NAME")]
     releases: Vec<String>,
+
+    #[arg(skip)]
+    secrets: GivenSecrets,
 }
 
 impl ChartFlags {
     pub(super) fn charts(&self) -> Charts {
-        let Self { set, chart_version, release_name, release_namespace, releases } = self.clone();
-        Charts { set, chart_version, release_name, release_namespace, releases, rendered: Vec::new() }
+        let Self { set, chart_version, release_name, release_namespace, releases, secrets } = self.clone();
+        Charts { set, chart_version, release_name, release_namespace, releases, rendered: Vec::new(), secrets }
     }
 }

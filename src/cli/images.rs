@@ -7,9 +7,9 @@ use super::{
     target::with_registries,
 };
 use crate::{
-    base::time::written,
+    base::{time::written, trust::Trust},
     manifest::{
-        Roles, Workload,
+        ChartOptions, LoadOptions, Roles, Workload,
         applications::{RunApplications, Workers},
         inventory::Inventory,
     },
@@ -152,9 +152,9 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
 
 /// Each image that the names stand for, and what came of it.
 async fn pulled(names: &[String], programs: &Programs) -> Result<BTreeMap<String, Option<Result<String, String>>>, Problem> {
-    let mut pulled = BTreeMap::new();
+    let (mut pulled, options) = (BTreeMap::new(), LoadOptions::new(ChartOptions::default(), Trust::inherited()));
     for name in names {
-        for image in images(name, None).await? {
+        for image in images(name, None, &options).await? {
             programs.fetch(&image, Pull::Always).await;
             pulled.insert(image.clone(), programs.fetched(&image));
         }
@@ -163,14 +163,14 @@ async fn pulled(names: &[String], programs: &Programs) -> Result<BTreeMap<String
 }
 
 /// The images of the manifests at a path, as far as a test of them needs them; what is no path is an image.
-pub(super) async fn images(name: &str, applications: Option<&RunApplications>) -> Result<Vec<String>, Problem> {
+pub(super) async fn images(name: &str, applications: Option<&RunApplications>, options: &LoadOptions) -> Result<Vec<String>, Problem> {
     let path = Path::new(name);
     if !path.exists() {
         let is_path = name.starts_with(['.', '/']) || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
         return if is_path { Err(Problem::usage(format!("{name} does not exist"))) } else { Ok(vec![name.to_owned()]) };
     }
     let mut images = Vec::new();
-    for deployment in Inventory::of(&[path.to_owned()]).await.map_err(problem_of)?.deployments {
+    for deployment in Inventory::of(&[path.to_owned()], options).await.map_err(problem_of)?.deployments {
         let (set, _) = deployment.loaded.map_err(problem_of)?;
         let needed = applications.map_or_else(|| set.relevant(&Roles::of(&set)).set, |request| Workers::find(&set, request).set);
         let containers = needed.objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers());

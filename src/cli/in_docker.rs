@@ -70,13 +70,13 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
 /// The images of the manifests that the command is about. What is wrong with those, the command itself says.
 fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
     let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-    what.apply_values(config);
+    let options = what.load_options(config);
     let mut images = BTreeSet::new();
     let named = what.names_given();
     let systems =
         config.systems.own.iter().filter(|(name, _)| named.is_empty() || named.contains(name)).map(|(_, system)| system.manifests.clone());
     for path in what.manifests().chain(systems) {
-        match runtime.block_on(images_of(&path.to_string_lossy(), what.run_applications().as_ref())) {
+        match runtime.block_on(images_of(&path.to_string_lossy(), what.run_applications().as_ref(), &options)) {
             Ok(named) => images.extend(named),
             Err(problem) => tracing::debug!(problem = problem.describe(), "no image of Docker goes along"),
         }
@@ -86,7 +86,7 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
 
 /// The files and folders that the command reads.
 fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf> {
-    let mut all = what.reads();
+    let mut all = what.reads(config);
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config_file::FILE)).filter(|path| path.is_file())));
     all.extend(config.systems.own.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());

@@ -2,6 +2,7 @@
 
 use super::{output::print_error, session::Session};
 use crate::{
+    manifest::LoadOptions,
     report::{Stay, Staying, Style, Way, staying_text},
     scenario::{run::Kept, runbook::Front},
     targets::{ContainerRef, local::node},
@@ -21,7 +22,7 @@ pub(super) fn hold(session: &Session, style: &Style) {
         return session.wait_for(down(kept));
     }
     let nothing = kept.is_empty();
-    let (scenarios, fronts) = session.wait_for(stays(&mut kept));
+    let (scenarios, fronts) = session.wait_for(stays(&mut kept, &session.options));
     let staying =
         Staying { scenarios, let_go, most: MOST, process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()) };
     print_error(staying_text(&staying, style).trim_end());
@@ -39,12 +40,12 @@ pub(super) fn hold(session: &Session, style: &Style) {
 }
 
 /// The ways to look at each, and the doors that must stay open for it.
-async fn stays(kept: &mut [Kept]) -> (Vec<Stay>, Vec<Front>) {
+async fn stays(kept: &mut [Kept], options: &LoadOptions) -> (Vec<Stay>, Vec<Front>) {
     let (mut scenarios, mut fronts) = (Vec::new(), Vec::new());
     for kept in kept {
         let mut ways = Vec::new();
         if let Some((target, redis)) = kept.look().await {
-            match Front::open(Arc::clone(&target), &env::temp_dir(), "kept").await {
+            match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
                 Ok(front) => {
                     ways.extend(by_kubectl(&front.kubectl(), redis.as_ref()));
                     fronts.push(front);

@@ -2,9 +2,10 @@
 
 use super::{Arguments, Problem, charts::ChartFlags, output::print};
 use crate::{
+    base::trust::Trust,
     config_file::Config,
     manifest::{
-        STANDARD_INPUT,
+        LoadOptions, STANDARD_INPUT,
         inventory::{Inventory, OnBuildError},
     },
     report::{LIST_FORMATS, Listing, Style},
@@ -59,9 +60,9 @@ pub(super) fn inventory(
     config: &Config,
     on_error: OnBuildError,
 ) -> Result<Inventory, Problem> {
-    charts.charts().options(values, &[], config).apply();
+    let options = LoadOptions::new(charts.charts().options(values, &[], config), Trust::inherited());
     let paths: Vec<PathBuf> = paths.iter().map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() }).collect();
-    runtime()?.block_on(Box::pin(Inventory::load(&paths, on_error))).map_err(problem_of)
+    runtime()?.block_on(Box::pin(Inventory::load(&paths, on_error, &options))).map_err(problem_of)
 }
 
 pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {

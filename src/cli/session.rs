@@ -9,8 +9,9 @@ use super::{
     what::What,
 };
 use crate::{
-    base::{time::rfc3339, trust},
+    base::time::rfc3339,
     config_file::Config,
+    manifest::LoadOptions,
     report::{
         Event, Purpose, Run,
         evidence::{Clock, Store, run_id},
@@ -40,6 +41,7 @@ pub(super) struct Session {
     pub(super) subjects: Subjects,
     /// The manifests of each subject.
     pub(super) manifests: Vec<Rendered>,
+    pub(super) options: LoadOptions,
     runner: Runner,
     runtime: Runtime,
     progress: Option<JoinHandle<()>>,
@@ -72,8 +74,19 @@ impl Session {
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
-        let mut session =
-            Self { id, clock, subjects: Subjects::default(), manifests: Vec::new(), runner, runtime, progress: Some(progress), cancel };
+        let options = what.selection().load_options(config);
+        options.charts.teach_secrets(runner.store.redactor());
+        let mut session = Self {
+            id,
+            clock,
+            subjects: Subjects::default(),
+            manifests: Vec::new(),
+            options,
+            runner,
+            runtime,
+            progress: Some(progress),
+            cancel,
+        };
         if let Err(problem) = session.read_manifests(what, config).and_then(|()| session.prepare(what)) {
             // The progress thread uses the runtime, which ends with the session.
             session.finish();
@@ -177,7 +190,7 @@ impl Session {
     /// Released types carry remarks as text, so each source keeps those that it gave.
     fn kind_of(&self, remark: &str) -> RemarkKind {
         let shown = |text: &str| self.redactor().text(text);
-        if trust::refusals().iter().any(|refusal| remark.contains(refusal) || remark.contains(&shown(refusal))) {
+        if self.options.trust.refusals().iter().any(|refusal| remark.contains(refusal) || remark.contains(&shown(refusal))) {
             return RemarkKind::Refusal;
         }
         if let Some(replacement) = self.provider().replacements().into_iter().find(|one| shown(&one.remark) == remark) {

@@ -2,6 +2,7 @@
 
 use super::{charts::ChartFlags, output::print_error, target::Place};
 use crate::{
+    base::trust::Trust,
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
@@ -67,6 +68,9 @@ pub(super) struct What {
     /// The only releases that a comparison renders.
     #[arg(skip)]
     pub(super) rendered: Vec<String>,
+
+    #[arg(skip = Trust::inherited())]
+    pub(super) trust: Trust,
 }
 
 /// A path from the command line, on which `-` is standard input.
@@ -136,9 +140,38 @@ impl What {
     }
 
     pub(super) fn selection(&self) -> Selection {
-        let Self { names, manifests, with, guarantees, values, charts, place, jobs, evidence, old, on_build_error, applications, rendered } =
-            self.clone();
+        let Self {
+            names,
+            manifests,
+            with,
+            guarantees,
+            values,
+            charts,
+            place,
+            jobs,
+            evidence,
+            old,
+            on_build_error,
+            applications,
+            rendered,
+            trust,
+        } = self.clone();
         let (charts, is_local, place) = (Charts { rendered, ..charts.charts() }, place.is_local(), place.chosen_by());
-        Selection { names, manifests, with, guarantees, values, charts, place, is_local, jobs, evidence, old, on_build_error, applications }
+        Selection {
+            names,
+            manifests,
+            with,
+            guarantees,
+            values,
+            charts,
+            trust,
+            place,
+            is_local,
+            jobs,
+            evidence,
+            old,
+            on_build_error,
+            applications,
+        }
     }
 }

@@ -54,7 +54,14 @@ impl Subject {
     /// The same, with manifests that supply what the system's own do not contain.
     #[must_use]
     pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
-        Self::configured(system, with, None, Config { built_ins: BUILT_INS, ..Config::default() }, None)
+        Self::configured(
+            system,
+            with,
+            None,
+            Config { built_ins: BUILT_INS, ..Config::default() },
+            None,
+            crate::manifest::LoadOptions::of_library(),
+        )
     }
 }
 

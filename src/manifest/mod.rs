@@ -33,9 +33,10 @@ pub(crate) use render::{
     build_repair::BuildRepair,
     compose, inputs,
     kustomization::neighbourhood,
+    options::LoadOptions,
     release::{
-        Change, ChartOptions, InForce, Listed, Owned, POLICIES, Proven, Releases, SECOND_DOCUMENT, Searches, is_chart_reference,
-        redacted_set,
+        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, POLICIES, Proven, Releases, SECOND_DOCUMENT, Searches,
+        is_chart_reference,
     },
     sources::sources,
 };
@@ -54,7 +55,7 @@ pub use {
     object::workload::Container, object::workload::Workload, object::yaml::embedded, redis::difference::Difference,
     redis::relevant::Relevant, redis::roles::Roles, redis::stand_in::Completed, redis::stand_in::DISK, redis::stand_in::LOCAL_PATH,
     redis::stand_in::Surroundings, redis::stand_in::complete, render::kustomization::home, render::kustomize::kubectl,
-    render::kustomize::renderer, render::release::take_values,
+    render::kustomize::renderer, render::options::take_values,
 };
 #[doc(hidden)]
 pub use {object::json, object::kinds, object::pointer, object::quantity, object::schema, object::selector, redis::roles};

@@ -1,6 +1,7 @@
 //! Runs `verify` for one target, and passes each outcome to the test that waits for it.
 
 use crate::{
+    base::trust::Trust,
     scenario::protocol::{Call, Ended, Request, TestOutcome},
     verdicts::Exit,
 };
@@ -12,6 +13,7 @@ pub(super) struct TargetRun {
     pub(super) target: String,
     pub(super) arguments: Vec<String>,
     pub(super) skipped: Vec<String>,
+    pub(super) trust: Trust,
     /// The selected tests that have no outcome yet.
     pub(super) waiting: BTreeMap<String, Sender<TestOutcome>>,
 }
@@ -25,11 +27,10 @@ pub(super) struct Summary {
 
 impl TargetRun {
     pub(super) fn execute(self, shows_log: bool) -> Summary {
-        let Self { target, arguments, skipped, mut waiting } = self;
+        let Self { target, arguments, skipped, trust, mut waiting } = self;
         let (mut tests_by_note, mut has_failed_test) = (BTreeMap::<String, Vec<String>>::new(), false);
         let mut are_all_ignored = true;
-        let call =
-            Call { request: Request::Tests { skipped }, arguments: &arguments, folder: Path::new("."), environment: None, shows_log };
+        let call = Call { request: Request::Tests { skipped }, arguments: &arguments, folder: Path::new("."), trust: &trust, shows_log };
         let run = call.run(|test, outcome| {
             // An operator may add events that were not listed. The exit code covers them.
             let Some(sender) = waiting.remove(&test) else { return };

@@ -75,7 +75,8 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
     for name in targets {
         let place = target::Place { target: name.to_owned(), ..what.place.clone() };
         let arguments = arguments.iter().map(ToString::to_string).collect();
-        let mut run = TargetRun { target: name.to_owned(), arguments, skipped: Vec::new(), waiting: BTreeMap::new() };
+        let mut run =
+            TargetRun { target: name.to_owned(), arguments, skipped: Vec::new(), trust: what.trust.clone(), waiting: BTreeMap::new() };
         run.arguments.extend((!has_flag("--target")).then(|| format!("--target={name}")));
         let jobs = options.test_threads.or_else(|| place.is_local().then(local_jobs)).filter(|_| !has_flag("--jobs"));
         run.arguments.extend(jobs.map(|jobs| format!("--jobs={}", jobs.clamp(1, 64))));

@@ -8,6 +8,7 @@ mod trial;
 use crate::{
     config_file,
     manifest::{
+        LoadOptions,
         inventory::{Candidate, Deployment, Inventory},
         relative,
     },
@@ -35,11 +36,11 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     request.what.names(&request.config)?;
     let what =
         request.what.with_paths(|path| if path.is_absolute() { Path::new(".").join(relative(&here, path)) } else { path.to_owned() });
-    what.apply_values(&request.config);
+    let loading = what.load_options(&request.config);
     let interrupted = || Problem { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted; no file was changed") };
-    let deployments = cancel.run_until_cancelled(deployments(&what)).await.ok_or_else(interrupted)??;
-    let beside = if what.manifests_given().is_some() { what.reads() } else { what.shared_files().cloned().collect() };
-    let original = Tree::read(&here, deployments.iter().flat_map(Deployment::sources).chain(beside))?;
+    let deployments = cancel.run_until_cancelled(deployments(&what, &loading)).await.ok_or_else(interrupted)??;
+    let beside = if what.manifests_given().is_some() { what.reads(&request.config) } else { what.shared_files().cloned().collect() };
+    let original = Tree::read(&here, deployments.iter().flat_map(|deployment| deployment.sources(&loading)).chain(beside))?;
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let file = request.config_file.or(Some(Path::new(config_file::FILE)).filter(|file| file.exists())).map(|file| here.join(file));
     let evidence = ["--evidence".to_owned(), here.join(&what.evidence).display().to_string()];
@@ -50,8 +51,9 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
         system: what.manifests_given().map(|_| [what.names_given().to_vec(), options(&what)].concat()),
         scratch: scratch.path().canonicalize().context("the temporary folder cannot be read")?,
         here: here.clone(),
+        loading: loading.clone(),
     };
-    let targets = deployments.iter().map(|deployment| Target::of(deployment, request)).collect();
+    let targets = deployments.iter().map(|deployment| Target::of(deployment, request, &loading)).collect();
     let found = Box::pin(search.run(&original, targets, cancel)).await;
     env::set_current_dir(&here).context("the current folder cannot be entered again")?;
     let (tree, mut fixed) = found?;
@@ -61,16 +63,16 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     Ok(fixed)
 }
 
-async fn deployments(what: &Selection) -> Result<Vec<Deployment>, Problem> {
+async fn deployments(what: &Selection, options: &LoadOptions) -> Result<Vec<Deployment>, Problem> {
     let named = || what.names_given().iter().map(PathBuf::from).collect();
     let paths: Vec<PathBuf> = what.manifests_given().map_or_else(named, |manifests| vec![manifests.to_owned()]);
     if !paths.iter().all(|path| path.exists()) || what.reads_standard_input() {
         return Err(Problem::usage("fix edits your files: name one file or folder, or a system with --manifests DIR"));
     }
     if let Some(manifests) = what.manifests_given() {
-        return Ok(vec![Candidate::named(manifests).load().await]);
+        return Ok(vec![Candidate::named(manifests, options).load(options).await]);
     }
-    let inventory = Inventory::of(&paths).await.map_err(problem_of)?;
+    let inventory = Inventory::of(&paths, options).await.map_err(problem_of)?;
     if inventory.deployments.is_empty() {
         return Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(inventory.without_redis.join("; ")) });
     }

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     base::redact::Redactor,
     manifest::{
-        BuildRepair, Edit, ManifestError, ManifestSet, Releases,
+        BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
         compose::STAND_IN_PASSWORD,
         inventory::{Candidate, Deployment},
         normal,
@@ -39,6 +39,7 @@ pub(super) struct Search<'a> {
     pub(super) request: &'a Request<'a>,
     pub(super) here: PathBuf,
     pub(super) scratch: PathBuf,
+    pub(super) loading: LoadOptions,
     /// The arguments of `verify` that name files and the target.
     pub(super) options: Vec<String>,
     /// Those that test the system's guarantees, if a system was named.
@@ -83,13 +84,13 @@ struct Tested {
 }
 
 impl Target {
-    pub(super) fn of(deployment: &Deployment, request: &Request<'_>) -> Self {
+    pub(super) fn of(deployment: &Deployment, request: &Request<'_>, options: &LoadOptions) -> Self {
         let paths: Vec<&Path> = deployment.same.iter().chain([&deployment.candidate]).map(Candidate::path).collect();
         let untested = deployment.loaded.iter().flat_map(|(_, releases)| &releases.untested).find(|_| deployment.redis.is_empty());
         Self {
             candidate: deployment.candidate.clone(),
             same: deployment.same.clone(),
-            sources: deployment.sources(),
+            sources: deployment.sources(options),
             demands: request.demands(&paths),
             untested: untested.map(|untested| format!("{} was not tested: {}", untested.subject, untested.reason)),
             first: Trial::without_run(Exit::Undecided, String::new()),
@@ -110,9 +111,9 @@ impl Target {
         edits.iter().filter_map(Edit::file).any(|file| normal(file).ancestors().any(|above| self.sources.contains(above)))
     }
 
-    async fn load(&self, folder: &Path) -> Result<Result<(ManifestSet, Releases), ManifestError>, Problem> {
+    async fn load(&self, folder: &Path, options: &LoadOptions) -> Result<Result<(ManifestSet, Releases), ManifestError>, Problem> {
         env::set_current_dir(folder).context("the copy cannot be entered")?;
-        Ok(self.candidate.load().await.loaded)
+        Ok(self.candidate.load(options).await.loaded)
     }
 }
 
@@ -152,11 +153,11 @@ impl Search<'_> {
         (self.request.progress)("testing the guarantees");
         let mut before = Trial::together(progress.targets.iter().map(|target| target.first.clone()).collect()).ending;
         if before.exit != Exit::Unusable {
-            before = Trial::run(&self.copy(original, "old")?, Comparison::default(), system).await?.ending;
+            before = Trial::run(&self.loading.trust, &self.copy(original, "old")?, Comparison::default(), system).await?.ending;
         }
         let is_changed = progress.fixes.iter().any(|fix| fix.applied);
         let after = if is_changed {
-            Trial::run(&self.copy(&progress.tree, "new")?, Comparison::default(), system).await?.ending
+            Trial::run(&self.loading.trust, &self.copy(&progress.tree, "new")?, Comparison::default(), system).await?.ending
         } else {
             before.clone()
         };
@@ -168,7 +169,7 @@ impl Search<'_> {
     async fn begin(&self, mut target: Target, progress: &mut Progress) -> Result<(), Problem> {
         (self.request.progress)(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
         let mut unreadable = None;
-        while let Err(error) = target.load(&self.copy(&progress.tree, "old")?).await? {
+        while let Err(error) = target.load(&self.copy(&progress.tree, "old")?, &self.loading).await? {
             let Some(BuildRepair { edits, risk, .. }) = BuildRepair::of(&error) else { break };
             let Ok(edited) = progress.tree.edited(&self.here, &edits) else { break };
             let finding = rules::failed_start(error.place().file.display().to_string(), error.to_string(), Some(error.place()));
@@ -245,7 +246,9 @@ impl Search<'_> {
 
     /// Whether the change of the failure's rule was applied.
     async fn try_change(&self, index: usize, mut failure: Reported, progress: &mut Progress) -> Result<bool, Problem> {
-        let Ok((set, releases)) = progress.targets[index].load(&self.copy(&progress.tree, "old")?).await? else { return Ok(false) };
+        let Ok((set, releases)) = progress.targets[index].load(&self.copy(&progress.tree, "old")?, &self.loading).await? else {
+            return Ok(false);
+        };
         progress.redactor.objects(set.objects.iter().map(|object| &object.json));
         let edits = rules::repair(&set, &releases, &failure.finding).await.unwrap_or_default();
         let edited = match progress.tree.edited(&self.here, &edits) {
@@ -295,7 +298,7 @@ impl Search<'_> {
         for reader in [index].into_iter().chain(others) {
             let target = &progress.targets[reader];
             let named = |reason: String| if reader == index { reason } else { format!("in {}, {reason}", target.candidate.name()) };
-            let guarded = match (&target.untested, target.load(&old).await?, target.load(&new).await?) {
+            let guarded = match (&target.untested, target.load(&old, &self.loading).await?, target.load(&new, &self.loading).await?) {
                 (Some(reason), ..) => Err(reason.clone()),
                 (_, Err(error), _) | (_, _, Err(error)) => Err(error.to_string()),
                 (_, Ok((before, _)), Ok((after, _))) => {
@@ -335,9 +338,9 @@ impl Search<'_> {
         env::set_current_dir(self.copy(&progress.tree, "old")?).context("the copy cannot be entered")?;
         let mut open = Vec::new();
         for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
-            let own = target.candidate.load().await;
+            let own = target.candidate.load(&self.loading).await;
             for candidate in std::mem::take(&mut target.same) {
-                if candidate.load().await.has_same_redis(&own) {
+                if candidate.load(&self.loading).await.has_same_redis(&own) {
                     target.same.push(candidate);
                 } else {
                     open.push(Target { candidate, same: Vec::new(), ..target.clone() });
@@ -357,7 +360,9 @@ impl Search<'_> {
             Some(events) => selection.extend(events.iter().map(|event| format!("--event={event}"))),
             None => selection.extend(self.request.events.iter().map(|event| format!("--event={event}"))),
         }
-        let trial = Trial::run(folder, Comparison::default(), &[&self.options[..], &selection, &target.arguments()].concat()).await?;
+        let trial =
+            Trial::run(&self.loading.trust, folder, Comparison::default(), &[&self.options[..], &selection, &target.arguments()].concat())
+                .await?;
         Ok(Trial { is_partial: events.is_some(), ..trial })
     }
 
@@ -367,6 +372,6 @@ impl Search<'_> {
         std::fs::write(&rendered, set.to_yaml()?).context("the old manifests cannot be written")?;
         let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
         let comparison = Comparison { is_old_supplied: !target.candidate.with.is_empty(), ..Comparison::default() };
-        Trial::run(new, comparison, &[&self.options[..], &upgrade, &target.arguments()].concat()).await
+        Trial::run(&self.loading.trust, new, comparison, &[&self.options[..], &upgrade, &target.arguments()].concat()).await
     }
 }

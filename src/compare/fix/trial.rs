@@ -1,6 +1,7 @@
 //! Runs `verify` on a copy, and judges whether a change helped and whether its rollout is safe.
 
 use crate::{
+    base::trust::Trust,
     manifest::applications::Origin,
     rules::{self, Category},
     scenario::{
@@ -45,8 +46,8 @@ impl Trial {
         Self { is_partial: false, verdict, ending: ending.unwrap_or(Ending { exit: Exit::Undecided, reason: String::new() }) }
     }
 
-    pub(super) async fn run(folder: &Path, comparison: Comparison, arguments: &[String]) -> Result<Self, Problem> {
-        let call = Call { request: Request::Compare(comparison), arguments, folder, environment: None, shows_log: false };
+    pub(super) async fn run(trust: &Trust, folder: &Path, comparison: Comparison, arguments: &[String]) -> Result<Self, Problem> {
+        let call = Call { request: Request::Compare(comparison), arguments, folder, trust, shows_log: false };
         let ended = call.run(|_, _| {}).await?;
         let exit = ended.exit.unwrap_or(Exit::Unusable);
         if exit == Exit::Interrupted {

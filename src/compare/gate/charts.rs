@@ -29,7 +29,8 @@ pub(super) async fn add_variants(
     read: &mut BTreeSet<PathBuf>,
 ) -> Result<(), Problem> {
     sides[1].version.enter()?;
-    let charts = sides[1].survey.candidates.iter().filter_map(|(name, candidate)| Some((name.clone(), candidate.bare_chart()?)));
+    let charts =
+        sides[1].survey.candidates.iter().filter_map(|(name, candidate)| Some((name.clone(), candidate.bare_chart(&sides[1].listing)?)));
     let charts: Vec<(String, PathBuf)> = charts.filter(|(name, _)| sides[0].survey.candidates.contains_key(name)).collect();
     for (name, chart) in &charts {
         let files = &sides[1].inputs[name].files;
@@ -63,7 +64,7 @@ async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file:
     let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
     for index in 0..2 {
         if let (1, [before, after]) = (index, &mut *sides) {
-            after.trust_as(before);
+            after.version.trust.admit_as(&before.version.trust);
         }
         let side = &mut sides[index];
         if file.is_some_and(|file| !side.version.folder.join(file).exists()) {
@@ -72,7 +73,8 @@ async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file:
         let mut what = side.version.what(side.asked);
         what.charts.set.extend_from_slice(values);
         what.values.extend(file.map(Path::to_owned));
-        let Ok(state) = side.within(async |side| state_with(side, name, &what).await).await? else { return Ok(None) };
+        side.version.enter()?;
+        let Ok(state) = state_with(side, name, &what).await else { return Ok(None) };
         let with = |state: State| State { switches: values.to_vec(), values: file.map(Path::to_owned), runs_alone: true, ..state };
         set.put(index, state.map(with));
         set.sources.extend(side.inputs[name].files.iter().cloned());
@@ -82,8 +84,8 @@ async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file:
 
 async fn state_with(side: &Side<'_>, name: &str, what: &Selection) -> Result<Option<State>, Problem> {
     let candidate = &side.survey.candidates[name];
-    what.apply_values(&side.config);
-    Ok(State::of(side, &side.load(what, name, Some(candidate.load().await.loaded)).await?, Some(candidate)).await)
+    let options = what.load_options(&side.config);
+    Ok(State::of(side, &side.load(what, name, Some(candidate.load(&options).await.loaded)).await?, Some(candidate)).await)
 }
 
 /// Replaces the set by one in which values have turned on another Redis.

@@ -2,7 +2,7 @@
 
 use super::version::Version;
 use crate::{
-    manifest::{ManifestSet, Object, inputs::InputGraph, is_manifest_name, meaning, relative},
+    manifest::{LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, meaning, relative},
     scenario::problem::Problem,
 };
 use std::{
@@ -21,7 +21,7 @@ pub(super) struct Diff {
 }
 
 impl Diff {
-    pub(super) fn of(changed: &[PathBuf], versions: &[Version; 2]) -> Result<Self, Problem> {
+    pub(super) fn of(changed: &[PathBuf], versions: &[Version; 2], options: &LoadOptions) -> Result<Self, Problem> {
         let is_edited = |path: &&PathBuf| {
             let [before, after] = versions.each_ref().map(|version| meaning(&version.top.join(path)));
             before != after || before.is_none()
@@ -29,7 +29,7 @@ impl Diff {
         let edited: BTreeSet<PathBuf> = changed.iter().filter(is_edited).cloned().collect();
         let [before, after] =
             versions.each_ref().map(|version| edited.iter().flat_map(|file| objects_in(version, file)).collect::<Vec<_>>());
-        let (old, new) = (reached(&versions[0], &edited)?, reached(&versions[1], &edited)?);
+        let (old, new) = (reached(&versions[0], &edited, options)?, reached(&versions[1], &edited, options)?);
         let dropped = old.difference(&new).filter(|file| !edited.contains(*file)).flat_map(|file| objects_in(&versions[0], file));
         let dropped = dropped.filter(|object| matches!(object.kind(), "PersistentVolumeClaim" | "Namespace"));
         let objects: Vec<Object> = differing(&before, &after).cloned().chain(dropped).collect();
@@ -52,11 +52,11 @@ pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
 }
 
 /// The files that the kustomizations and releases in these files lead to.
-fn reached(version: &Version, files: &BTreeSet<PathBuf>) -> Result<BTreeSet<PathBuf>, Problem> {
+fn reached(version: &Version, files: &BTreeSet<PathBuf>, options: &LoadOptions) -> Result<BTreeSet<PathBuf>, Problem> {
     version.enter()?;
     let roots: Vec<PathBuf> =
         files.iter().filter(|file| is_manifest_name(file)).map(|file| relative(&version.folder, &version.top.join(file))).collect();
-    let inputs = InputGraph::within(&version.top).inputs(&roots);
+    let inputs = InputGraph::within(&version.top, options.clone()).inputs(&roots);
     Ok(inputs.files.iter().filter_map(|file| version.in_repository(file)).collect())
 }
 

@@ -80,7 +80,8 @@ pub(crate) fn compare(
     }
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-    let version = |side, id| Version::write(&repository, id, side, &folder, &compared.folder).map_err(anyhow::Error::from);
+    let version =
+        |side, id| Version::write(&repository, id, side, &folder, &compared.folder, asked.what.trust.clone()).map_err(anyhow::Error::from);
     let (before, after) = thread::scope(|scope| {
         let (base, head) = (scope.spawn(|| version(0, &ends.base)), version(1, &ends.head));
         (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)

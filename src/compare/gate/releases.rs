@@ -40,7 +40,7 @@ pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<(),
 
 async fn render_both([before, after]: &mut [Side<'_>; 2], candidates: &Names, releases: &Names) -> Result<(), Problem> {
     before.render(candidates, releases).await?;
-    after.trust_as(before);
+    after.version.trust.admit_as(&before.version.trust);
     after.render(candidates, releases).await
 }
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     manifest::{
-        Place, Releases, compose,
+        ChartOptions, LoadOptions, Place, Releases, compose,
         inventory::{Candidate, Kind, is_example},
         normal,
     },
@@ -37,7 +37,7 @@ pub(super) async fn sets(
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Result<Vec<Set>, Problem> {
-    let diff = Diff::of(changed, versions)?;
+    let diff = Diff::of(changed, versions, &LoadOptions::new(ChartOptions::default(), asked.what.trust.clone()))?;
     let left_out = versions.iter().flat_map(|version| &version.left_out).filter(|left_out| diff.changes(&left_out.path));
     changes.undecided.extend(left_out.map(ToString::to_string));
     let [before, after] = versions;
@@ -78,7 +78,7 @@ pub(super) async fn sets(
     changes.undecided.sort();
     changes.undecided.dedup();
     let sets = without_copies(sets);
-    changes.changed.extend(summary::of(&mut sides, &sets).await?);
+    changes.changed.extend(summary::of(&sides, &sets)?);
     Ok(sets)
 }
 
@@ -89,7 +89,8 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
         set.sources.extend(side.inputs.get(name).into_iter().flat_map(|inputs| &inputs.files).cloned());
         let Some(Ok(rendered)) = side.rendered.get(name) else { continue };
         let rendered = rendered.clone();
-        set.put(index, side.within(async |side| State::of(side, &rendered, side.survey.candidates.get(name)).await).await?);
+        side.version.enter()?;
+        set.put(index, State::of(side, &rendered, side.survey.candidates.get(name)).await);
         set.gaps[index] = Gap::all_of(side, &rendered);
         side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
         set.applies_others |= side.survey.candidates.get(name).is_some_and(|candidate| candidate.kind == Kind::Kustomization)
@@ -101,7 +102,7 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
     for (index, side) in sides.iter_mut().enumerate() {
         side.version.enter()?;
         if has_redis && is_out_of_sight(side, name) {
-            let loaded = side.within(async |side| side.load(&side.version.what(side.asked), name, None).await).await?;
+            let loaded = side.load(&side.version.what(side.asked), name, None).await;
             side.rendered.extend(loaded.err().map(|problem| (name.to_owned(), Err(problem))));
         }
         let Some(Err(problem)) = side.rendered.get(name) else { continue };
@@ -109,8 +110,9 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
             return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(side.version.describe(problem)) });
         }
         let candidate = side.survey.candidates.get(name);
-        let shows_redis = has_redis || side.asked.names(&set.name) || candidate.is_none_or(Candidate::may_have_redis);
-        if shows_redis || set.exists(0) || candidate.is_some_and(Candidate::has_remote_part) {
+        let shows_redis =
+            has_redis || side.asked.names(&set.name) || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing));
+        if shows_redis || set.exists(0) || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing)) {
             set.gaps[index].push(Gap::of_unreadable(side, name, problem, shows_redis));
         }
     }

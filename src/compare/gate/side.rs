@@ -2,10 +2,10 @@
 
 use super::{diff::Diff, digest::digest, request::Request, version::Version};
 use crate::{
-    base::{trust, trust::Confinement},
+    base::trust::Trust,
     config_file::Config,
     manifest::{
-        Listed, ManifestError, ManifestSet, Object, Releases,
+        Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
         inputs::{InputGraph, Inputs},
         inventory::{Candidate, Kind, Survey},
         mentions_redis, neighbourhood, normal,
@@ -24,6 +24,8 @@ pub(super) struct Side<'a> {
     pub(super) version: &'a mut Version,
     pub(super) asked: &'a Request<'a>,
     pub(super) config: Config,
+    /// For finding out which files there are, with the trust of the user. Rendering has that of the version.
+    pub(super) listing: LoadOptions,
     pub(super) survey: Survey,
     pub(super) graph: InputGraph,
     /// The systems, and the user's paths and charts in which the inventory finds nothing.
@@ -44,10 +46,10 @@ impl<'a> Side<'a> {
     pub(super) fn of(version: &'a mut Version, asked: &'a Request<'a>) -> Result<Self, Problem> {
         version.enter()?;
         let (config, what, given) = (asked.config()?, version.what(asked), asked.what.names_given());
-        what.apply_values(&config);
+        let listing = LoadOptions { trust: asked.what.trust.clone(), ..what.load_options(&config) };
         let is_system = |name: &String| config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
         let paths: Vec<PathBuf> = given.iter().filter(|name| !is_system(name)).map(PathBuf::from).collect();
-        let survey = survey(version, &paths, given.is_empty()).map_err(anyhow::Error::from)?;
+        let survey = survey(version, &paths, given.is_empty(), &listing).map_err(anyhow::Error::from)?;
         let has_candidate =
             |name: &Path| survey.candidates.values().flat_map(|found| &found.paths).any(|path| normal(path).starts_with(normal(name)));
         let is_named =
@@ -57,10 +59,11 @@ impl<'a> Side<'a> {
         let manifests = |name: &String| {
             what.manifests_given().or(config.systems.own.get(name).map(|system| &*system.manifests)).unwrap_or(name.as_ref()).to_owned()
         };
-        let roots = named.iter().map(|name| (name.clone(), Candidate::named(&manifests(name)).roots()));
-        let roots: Vec<_> = roots.chain(survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots()))).collect();
-        let graph = InputGraph::within(&version.top);
-        let mut side = Self { version, asked, config, survey, graph, named, inputs: BTreeMap::new(), rendered: BTreeMap::new() };
+        let roots = named.iter().map(|name| (name.clone(), Candidate::named(&manifests(name), &listing).roots(&listing)));
+        let roots: Vec<_> =
+            roots.chain(survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots(&listing)))).collect();
+        let graph = InputGraph::within(&version.top, listing.clone());
+        let mut side = Self { version, asked, config, listing, survey, graph, named, inputs: BTreeMap::new(), rendered: BTreeMap::new() };
         side.inputs = roots
             .into_iter()
             .map(|(name, roots)| {
@@ -130,41 +133,23 @@ impl<'a> Side<'a> {
         digest((programs.collect::<Vec<_>>(), &self.config.uses))
     }
 
-    /// Does work in this version's folder and within its confinement.
-    pub(super) async fn within<T>(&mut self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Problem> {
-        self.version.enter()?;
-        trust::replace(self.version.confinement.take());
-        let done = work(self).await;
-        self.version.confinement = trust::replace(None);
-        Ok(done)
-    }
-
-    /// Admits what the base has used so far.
-    pub(super) fn trust_as(&mut self, base: &Self) {
-        let own = |of_base| Confinement { top: self.version.top.clone(), is_base: false, ..of_base };
-        self.version.confinement = base.version.confinement.clone().map(own);
-    }
-
     /// Renders the named manifests and these candidates, with these of their releases.
     pub(super) async fn render(&mut self, candidates: &BTreeSet<String>, releases: &BTreeSet<String>) -> Result<(), Problem> {
         self.version.selected = releases.iter().cloned().collect();
         let what = self.version.what(self.asked);
-        what.apply_values(&self.config);
-        let all = async |side: &Self| {
-            let mut all = BTreeMap::new();
-            for found in side.survey.load(candidates).await {
-                all.insert(found.name.clone(), side.load(&what, &found.name, Some(found.loaded)).await);
-            }
-            for name in &side.named {
-                all.insert(name.clone(), side.load(&what, name, None).await);
-            }
-            all
-        };
-        self.rendered = self.within(all).await?;
+        self.version.enter()?;
+        let mut all = BTreeMap::new();
+        for found in self.survey.load(candidates, &what.load_options(&self.config)).await {
+            all.insert(found.name.clone(), self.load(&what, &found.name, Some(found.loaded)).await);
+        }
+        for name in &self.named {
+            all.insert(name.clone(), self.load(&what, name, None).await);
+        }
+        self.rendered = all;
         Ok(())
     }
 
-    /// Renders a system or a path, unless it is `loaded` already. Call it [`Self::within`] the version.
+    /// Renders a system or a path, unless it is `loaded` already. The version must be entered.
     pub(super) async fn load(
         &self,
         what: &Selection,
@@ -172,12 +157,12 @@ impl<'a> Side<'a> {
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
     ) -> Result<Rendered, Problem> {
         let mut paths = self.config.systems.own.get(name).into_iter().flat_map(|system| [&system.features, &system.manifests]);
-        if let Some(path) = paths.find(|path| !trust::admits_path(path)) {
-            return Err(anyhow::anyhow!(trust::outside_message(path)).into());
+        if let Some(path) = paths.find(|path| !what.trust.admits_path(path)) {
+            return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
         }
         let subject = what.subject_of(name, &self.config, &self.version.program)?;
         let subject = subject.ok_or_else(|| Problem::usage(format!("{name} names nothing to test")))?;
-        record_scripts(&subject.system);
+        record_scripts(&subject.system, &what.trust);
         if let Some(loaded) = loaded {
             subject.take(&subject.system.manifests, loaded).await;
         }
@@ -195,19 +180,19 @@ impl<'a> Side<'a> {
     }
 }
 
-fn survey(version: &Version, paths: &[PathBuf], is_whole: bool) -> Result<Survey, ManifestError> {
+fn survey(version: &Version, paths: &[PathBuf], is_whole: bool, options: &LoadOptions) -> Result<Survey, ManifestError> {
     let (mut survey, (here, absent)) = (Survey::default(), paths.iter().cloned().partition::<Vec<_>, _>(|path| path.exists()));
     // A path that only the other version has may have another name in this one.
     if is_whole || absent.iter().any(|path| version.other.join(path).exists()) {
         let is_given = |path: &Path| here.iter().any(|given| normal(path).starts_with(normal(given)));
-        survey.add_repository(|found| is_whole || !version.other.join(found.path()).exists() && !is_given(found.path()))?;
+        survey.add_repository(options, |found| is_whole || !version.other.join(found.path()).exists() && !is_given(found.path()))?;
     }
-    survey.add_paths(&here)?;
+    survey.add_paths(&here, options)?;
     Ok(survey)
 }
 
 /// Admits the shell scripts of a system of the base.
-fn record_scripts(system: &System) {
+fn record_scripts(system: &System, trust: &Trust) {
     let steps = || {
         system
             .documents
@@ -222,5 +207,5 @@ fn record_scripts(system: &System) {
         let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());
         scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));
     }
-    scripts.iter().for_each(|script| trust::record_script(script));
+    scripts.iter().for_each(|script| trust.record_script(script));
 }

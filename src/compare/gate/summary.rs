@@ -32,14 +32,17 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
 ];
 
 /// The lines that reports begin with.
-pub(super) async fn of(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
+pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
     let (redactor, sets) = (Redactor::default(), sets.iter().filter(|set| set.differs()).collect::<Vec<_>>());
-    for side in sides.iter_mut().filter(|_| !sets.is_empty()) {
-        let teach = async |side: &Side<'_>| {
-            side.releases().for_each(|(_, releases)| releases.teach_secrets(&redactor));
-            sets.iter().flat_map(|set| &set.states[side.version.side]).for_each(|state| state.running.teach_secrets(&redactor));
-        };
-        side.within(teach).await?;
+    for side in sides.iter().filter(|_| !sets.is_empty()) {
+        side.version.enter()?;
+        side.releases().for_each(|(_, releases)| releases.teach_secrets(&redactor));
+        let mut given = side.listing.charts.as_ref().clone();
+        for state in sets.iter().flat_map(|set| &set.states[side.version.side]) {
+            state.running.teach_secrets(&redactor);
+            given.values.extend(state.values.clone());
+        }
+        given.teach_secrets(&redactor);
     }
     let mut first_with = BTreeMap::new();
     let of_set = |set: &&Set| {

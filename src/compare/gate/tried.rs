@@ -2,7 +2,6 @@
 
 use super::{past, request::Request, set::Set, state::State, uses::Uses, version::Version};
 use crate::{
-    base::trust::Confinement,
     config_file::Config,
     manifest::normal,
     scenario::{
@@ -218,7 +217,7 @@ async fn run(version: &Version, names: &[String], options: &Options, files: &[St
         request: protocol::Request::Compare(options.comparison.clone()),
         arguments: &[&options.flags[..], files, &own, names].concat(),
         folder: &version.folder,
-        environment: version.confinement.as_ref().map(Confinement::environment),
+        trust: &version.trust,
         shows_log: false,
     };
     let ended = call.run(|_, _| {}).await?;

@@ -2,7 +2,7 @@
 
 use super::{diff::reads, request::Request, set::Set, version::Version};
 use crate::{
-    base::trust::{Confinement, REMEDY},
+    base::trust::{Confinement, REMEDY, Trust},
     config_file,
     config_file::Config,
     manifest::embedded,
@@ -28,7 +28,7 @@ pub(super) fn confine(
     changes: &mut Changes,
 ) -> Result<(), Problem> {
     for version in versions.iter_mut() {
-        version.confinement = Some(Confinement {
+        version.trust = Trust::confined(Confinement {
             top: version.top.clone(),
             is_base: version.side == 0,
             compose_variables: named.iter().cloned().collect(),
@@ -76,7 +76,9 @@ pub(super) fn hold_back_programs(
     sets: &[Set],
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let Some(confinement) = change.confinement.as_mut().filter(|confinement| !confinement.scripts.is_empty()) else { return Ok(()) };
+    if !change.trust.has_scripts() {
+        return Ok(());
+    }
     for path in changed {
         let (old, new) = (base.top.join(path), change.top.join(path));
         let is_script = fs::read(&new).is_ok_and(|bytes| bytes.starts_with(b"#!"));
@@ -84,7 +86,7 @@ pub(super) fn hold_back_programs(
             continue;
         }
         if sets.iter().any(|set| reads(&set.sources, path)) || old.is_dir() || new.is_dir() {
-            confinement.altered_program = Some(path.clone());
+            change.trust.note_altered_program(path);
             continue;
         }
         changes.remarks.extend(is_script.then(|| format!("shell steps do not get the change to {}; {REMEDY}", path.display())));

@@ -2,7 +2,7 @@
 
 use super::request::Request;
 use crate::{
-    base::trust::Confinement,
+    base::trust::Trust,
     compare::versions::{LeftOut, Repository, VersionError},
     manifest::{compose, normal},
     scenario::{problem::Problem, selection::Selection},
@@ -22,8 +22,8 @@ pub(super) struct Version {
     pub(super) folder: PathBuf,
     /// The same folder in the other version.
     pub(super) other: PathBuf,
-    /// What it may reach outside; `None` if the change is trusted.
-    pub(super) confinement: Option<Confinement>,
+    /// What it may reach when it is rendered and run.
+    pub(super) trust: Trust,
     /// What comes with the program, where the folder is no checkout of it.
     pub(super) program: PathBuf,
     /// What is not there.
@@ -37,7 +37,14 @@ pub(super) struct Version {
 }
 
 impl Version {
-    pub(super) fn write(repository: &Repository, id: &str, side: usize, scratch: &Path, below: &Path) -> Result<Self, VersionError> {
+    pub(super) fn write(
+        repository: &Repository,
+        id: &str,
+        side: usize,
+        scratch: &Path,
+        below: &Path,
+        trust: Trust,
+    ) -> Result<Self, VersionError> {
         // Compose names a project after its folder, without these signs. So both copies give the name that the repository gives.
         let name = compose::project_name(&repository.top.file_name().unwrap_or_default().to_string_lossy());
         let tops = ["~", "+"].map(|sign| scratch.join(format!("{name}{sign}")));
@@ -53,7 +60,7 @@ impl Version {
             top_of_base,
             folder,
             other: other.join(below),
-            confinement: None,
+            trust,
             program: scratch.join("program"),
             left_out,
             selected: Vec::new(),
@@ -66,7 +73,7 @@ impl Version {
     pub(super) fn what(&self, asked: &Request<'_>) -> Selection {
         let mut what = asked.what.within(&self.folder, &self.other, asked.here);
         what.charts.rendered.clone_from(&self.selected);
-        what
+        Selection { trust: self.trust.clone(), ..what }
     }
 
     /// A path from this version's folder, as it is from the top of the repository; `None` if it is outside.

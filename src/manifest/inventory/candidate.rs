@@ -4,7 +4,7 @@ use super::{Deployment, fingerprint};
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Index, ManifestError, ManifestSet, Object, Releases, Roles,
+        Index, LoadOptions, ManifestError, ManifestSet, Object, Releases, Roles,
         object::files,
         redis::{concern::has_redis_below, untested::unknown_servers},
         render::{
@@ -68,12 +68,12 @@ pub(crate) struct Candidate {
 
 impl Candidate {
     /// The path as one set.
-    pub(crate) fn named(path: &Path) -> Self {
+    pub(crate) fn named(path: &Path, options: &LoadOptions) -> Self {
         let kind = if compose::is_compose_file(path) {
             Kind::Compose
         } else if files::is_kustomization_file(path) || files::kustomization_in(path).is_some() {
             Kind::Kustomization
-        } else if is_chart(path) || path.ends_with("Chart.yaml") || Release::named(path).is_some() {
+        } else if is_chart(path) || path.ends_with("Chart.yaml") || Release::named(path, &options.charts).is_some() {
             Kind::Chart
         } else {
             Kind::Manifests
@@ -145,23 +145,23 @@ impl Candidate {
     }
 
     /// The files and folders that loading reads.
-    pub(crate) fn sources(&self) -> BTreeSet<PathBuf> {
+    pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
         match &self.plan {
-            Some(plan) => sources_of_plan(self.path(), plan.clone()),
-            None if self.paths.len() > 1 => compose::sources(&self.paths).iter().map(|path| files::normal(path)).collect(),
-            None => sources(self.path()),
+            Some(plan) => sources_of_plan(self.path(), plan.clone(), options),
+            None if self.paths.len() > 1 => compose::sources(&self.paths, &options.trust).iter().map(|path| files::normal(path)).collect(),
+            None => sources(self.path(), options),
         }
     }
 
     /// Whether its files say something about a Redis server, for one that cannot be loaded.
-    pub(crate) fn may_have_redis(&self) -> bool {
+    pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
         let bases = Kustomization::read_all(&self.folder()).unwrap_or_default();
         let is_remote_redis =
             |one: &Kustomization| one.remote_base().is_some() && mentions_redis(&one.object.json["resources"].to_string());
         matches!(self.kind, Kind::Manifests | Kind::Compose)
             || bases.iter().any(is_remote_redis)
             || self.kind == Kind::Chart && has_redis_below(&self.chart_of_values().unwrap_or_else(|| self.folder()))
-            || self.sources().iter().any(|source| has_redis_below(source))
+            || self.sources(options).iter().any(|source| has_redis_below(source))
     }
 
     pub(super) fn take_parsed(&self, parsed: &mut BTreeMap<PathBuf, ManifestSet>) -> BTreeMap<PathBuf, ManifestSet> {
@@ -169,13 +169,13 @@ impl Candidate {
     }
 
     /// Reads its files as they are now, from the current folder.
-    pub(crate) async fn load(&self) -> Deployment {
-        self.clone().load_parsed(BTreeMap::new(), false).await
+    pub(crate) async fn load(&self, options: &LoadOptions) -> Deployment {
+        self.clone().load_parsed(BTreeMap::new(), false, options).await
     }
 
     /// A deployment that `is_alone` is compared with no other, and needs no fingerprint.
-    pub(super) async fn load_parsed(self, parsed: BTreeMap<PathBuf, ManifestSet>, is_alone: bool) -> Deployment {
-        let (mut loaded, mut redis, mut fingerprint) = (Box::pin(self.read(parsed)).await, Vec::new(), None);
+    pub(super) async fn load_parsed(self, parsed: BTreeMap<PathBuf, ManifestSet>, is_alone: bool, options: &LoadOptions) -> Deployment {
+        let (mut loaded, mut redis, mut fingerprint) = (Box::pin(self.read(parsed, options)).await, Vec::new(), None);
         let mut roles = Roles::default();
         if let Ok((set, releases)) = &mut loaded {
             let index = Index::of(set);
@@ -190,11 +190,14 @@ impl Candidate {
         Deployment { name: self.name(), candidate: self, loaded, roles, redis, same: Vec::new(), fingerprint }
     }
 
-    async fn read(&self, parsed: BTreeMap<PathBuf, ManifestSet>) -> Result<(ManifestSet, Releases), ManifestError> {
+    async fn read(&self, parsed: BTreeMap<PathBuf, ManifestSet>, options: &LoadOptions) -> Result<(ManifestSet, Releases), ManifestError> {
         match (&self.plan, self.paths.clone()) {
-            (Some(plan), _) => ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }).await,
-            (None, paths) if paths.len() > 1 => blocking(self.path(), move || ManifestSet::of_compose(&paths, String::new())).await,
-            (None, _) => ManifestSet::load_without_roles(self.path()).await,
+            (Some(plan), _) => ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }, options).await,
+            (None, paths) if paths.len() > 1 => {
+                let trust = options.trust.clone();
+                blocking(self.path(), move || ManifestSet::of_compose(&paths, String::new(), &trust)).await
+            }
+            (None, _) => ManifestSet::load_without_roles(self.path(), options).await,
         }
     }
 }

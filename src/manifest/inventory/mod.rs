@@ -13,7 +13,7 @@ mod survey;
 mod walk;
 
 use self::{candidate::Role, scan::Scan};
-use super::{ChartOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files, render::release::Folder};
+use super::{LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files, render::release::Folder};
 pub(crate) use candidate::{Candidate, Kind};
 use futures::{FutureExt as _, StreamExt as _, stream};
 pub(crate) use plain::is_example;
@@ -59,25 +59,26 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// # Errors
     /// A path does not exist, or one of its folders cannot be read.
-    pub(crate) async fn of(paths: &[PathBuf]) -> Result<Self, ManifestError> {
-        Self::load(paths, OnBuildError::Stop).await
+    pub(crate) async fn of(paths: &[PathBuf], options: &LoadOptions) -> Result<Self, ManifestError> {
+        Self::load(paths, OnBuildError::Stop, options).await
     }
 
-    pub(crate) async fn load(paths: &[PathBuf], on_error: OnBuildError) -> Result<Self, ManifestError> {
+    pub(crate) async fn load(paths: &[PathBuf], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
         let mut inventory = Self::default();
         for group in projects::merged(paths) {
-            inventory.add(&group, Scan::of_given(&group)?, on_error).await?;
+            inventory.add(&group, Scan::of_given(&group, options)?, on_error, options).await?;
         }
         Ok(inventory)
     }
 
-    async fn add(&mut self, given: &[PathBuf], mut scan: Scan, on_error: OnBuildError) -> Result<(), ManifestError> {
+    async fn add(&mut self, given: &[PathBuf], mut scan: Scan, on_error: OnBuildError, options: &LoadOptions) -> Result<(), ManifestError> {
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
-        let (mut found, is_named) = (settled(load_all(&mut scan, on_error, !ChartOptions::selects_releases()).await), scan.is_named);
+        let (mut found, is_named) =
+            (settled(load_all(&mut scan, on_error, !options.charts.selects_releases(), options).await), scan.is_named);
         let is_unrelated = |deployment: &mut Deployment| match &deployment.loaded {
             // What was not followed may have a Redis.
             Err(ManifestError::Reference { .. }) => false,
-            Err(error) if !is_named => matches!(error, ManifestError::Empty { .. }) || !deployment.candidate.may_have_redis(),
+            Err(error) if !is_named => matches!(error, ManifestError::Empty { .. }) || !deployment.candidate.may_have_redis(options),
             _ => false,
         };
         let unrelated = found.extract_if(.., is_unrelated).filter_map(|deployment| deployment.loaded.err());
@@ -90,12 +91,12 @@ impl Inventory {
         let with_redis = found.iter().filter(|one| one.concerns_redis());
         let tested: BTreeSet<PathBuf> = with_redis.filter_map(|one| one.candidate.chart_of_values()).collect();
         let charts = found.iter().filter(|one| !one.concerns_redis() && one.candidate.kind == Kind::Chart);
-        let turned_off = charts.filter(|one| !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis());
+        let turned_off = charts.filter(|one| !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis(options));
         let turned_off: Vec<String> = turned_off
             .map(|one| format!("{} mentions a Redis and renders none; if values turn it on, add --values FILE", one.name))
             .collect();
         // The files of `--with` may have the Redis.
-        found.retain(|one| one.concerns_redis() || is_named && ChartOptions::has_other_files());
+        found.retain(|one| one.concerns_redis() || is_named && !options.charts.with.is_empty());
         let is_sole = found.len() == 1;
         for deployment in found.iter_mut().filter(|_| !is_named) {
             deployment.call_untested_if(|error| !is_sole || is_of_this_machine(error));
@@ -125,14 +126,14 @@ fn is_of_this_machine(error: &ManifestError) -> bool {
 }
 
 /// Loads the candidates, and of those that another one applies only what that one could not read.
-async fn load_all(scan: &mut Scan, on_error: OnBuildError, takes_declared: bool) -> Vec<Deployment> {
+async fn load_all(scan: &mut Scan, on_error: OnBuildError, takes_declared: bool, options: &LoadOptions) -> Vec<Deployment> {
     let (mut open, mut found) = (std::mem::take(&mut scan.candidates), Vec::<Deployment>::new());
     let is_alone = open.len() == 1;
     let mut wave: Vec<Candidate> = open.extract_if(.., |candidate| candidate.role == Role::Own).collect();
     loop {
         let loading: Vec<_> = wave.into_iter().map(|candidate| (candidate.take_parsed(&mut scan.parsed), candidate)).collect();
         let loading = stream::iter(loading)
-            .map(|(parsed, candidate)| candidate.load_parsed(parsed, is_alone).then(move |one| one.repaired(on_error)));
+            .map(|(parsed, candidate)| candidate.load_parsed(parsed, is_alone, options).then(move |one| one.repaired(on_error, options)));
         let loaded: Vec<Deployment> = loading.buffered(AT_ONCE).collect().await;
         // One broken part must not hide the others.
         let parts: BTreeSet<PathBuf> = loaded.iter().filter(|one| one.loaded.is_err()).flat_map(|one| one.candidate.parts()).collect();
@@ -222,16 +223,16 @@ impl Deployment {
     }
 
     /// The files and folders that it is made from.
-    pub(crate) fn sources(&self) -> BTreeSet<PathBuf> {
-        let followed = self.loaded.iter().flat_map(|(_, releases)| &releases.followed).flat_map(|path| super::sources(path));
+    pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
+        let followed = self.loaded.iter().flat_map(|(_, releases)| &releases.followed).flat_map(|path| super::sources(path, options));
         let referred = self.loaded.iter().flat_map(|(_, releases)| &releases.referred).cloned();
-        self.same.iter().chain([&self.candidate]).flat_map(Candidate::sources).chain(followed).chain(referred).collect()
+        self.same.iter().chain([&self.candidate]).flat_map(|one| one.sources(options)).chain(followed).chain(referred).collect()
     }
 }
 
 /// What may be a deployment in a repository, before anything is rendered, with every kustomization but bases.
-pub(crate) fn in_repository(top: &Path) -> Result<Vec<Candidate>, ManifestError> {
-    Ok(Scan::of(top, false)?.candidates.into_iter().filter(|candidate| candidate.role != Role::Base).collect())
+pub(crate) fn in_repository(top: &Path, options: &LoadOptions) -> Result<Vec<Candidate>, ManifestError> {
+    Ok(Scan::of(top, false, options)?.candidates.into_iter().filter(|candidate| candidate.role != Role::Base).collect())
 }
 
 /// A set that `ManifestSet::load` can read.
@@ -254,7 +255,7 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
         let home = if candidate.kind == Kind::Manifests { top.to_owned() } else { super::home(&path) };
         Found { path: if files::is_kustomization_file(&path) { top.to_owned() } else { path }, home }
     };
-    let mut all: Vec<Found> = in_repository(top)?.into_iter().map(found).collect();
+    let mut all: Vec<Found> = in_repository(top, &LoadOptions::of_library())?.into_iter().map(found).collect();
     all.sort();
     Ok(all)
 }
@@ -292,7 +293,8 @@ mod tests {
                 fs::create_dir_all(path.with_file_name(""))?;
                 fs::write(path, format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{{name: a, {rest}}}]}}\n"))?;
             }
-            let read: BTreeSet<PathBuf> = Scan::of(top.path(), is_whole)?.candidates.iter().flat_map(Candidate::sources).collect();
+            let options = LoadOptions::of_library();
+            let read: BTreeSet<PathBuf> = Scan::of(top.path(), is_whole, &options)?.candidates.iter().flat_map(|one| one.sources(&options)).collect();
             for (path, _) in tree.iter().filter(|(_, (name, _))| *name != "web") {
                 prop_assert!(read.contains(&top.path().join(path)), "{path} is not in {read:?}");
             }

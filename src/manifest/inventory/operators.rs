@@ -1,11 +1,11 @@
 //! Finds the manifests of an operator in a tree.
 
 use super::walk::walk;
-use crate::manifest::{ManifestError, ManifestSet, Object, object::files, redis::operator::CRD};
+use crate::manifest::{LoadOptions, ManifestError, ManifestSet, Object, object::files, redis::operator::CRD};
 use std::{collections::BTreeSet, path::Path};
 
 /// The objects of the charts, kustomizations and folders below `top` that define the group or give rights to it.
-pub(crate) async fn around_group(top: &Path, group: &str) -> Result<Vec<Object>, ManifestError> {
+pub(crate) async fn around_group(top: &Path, group: &str, options: &LoadOptions) -> Result<Vec<Object>, ManifestError> {
     if !top.is_dir() {
         return Ok(Vec::new());
     }
@@ -24,7 +24,7 @@ pub(crate) async fn around_group(top: &Path, group: &str) -> Result<Vec<Object>,
     }
     let mut objects = Vec::new();
     for path in paths {
-        objects.extend(Box::pin(ManifestSet::load(path)).await?.objects);
+        objects.extend(Box::pin(ManifestSet::load_with(path, options)).await?.objects);
     }
     Ok(objects)
 }

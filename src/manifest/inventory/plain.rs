@@ -4,7 +4,7 @@ use super::{Candidate, Kind, rendered::Rendered};
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Index, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
+        Index, LoadOptions, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
         object::files,
         redis::{concern::is_about_redis, untested},
         render::{
@@ -43,6 +43,7 @@ pub(super) struct File {
     read: Result<ManifestSet, (String, String)>,
     /// Found when it is needed: most files of a folder that is one deployment are never asked.
     part: OnceLock<Part>,
+    options: LoadOptions,
 }
 
 /// What a file has and lacks.
@@ -60,7 +61,7 @@ impl Part {
 
 impl File {
     /// `None` for a file that is no manifest.
-    pub(super) fn of(path: &Path, text: Result<String, ManifestError>) -> Option<Self> {
+    pub(super) fn of(path: &Path, text: Result<String, ManifestError>, options: &LoadOptions) -> Option<Self> {
         let mut set = ManifestSet::default();
         let (text, error) = match text {
             Ok(text) if !["kind", "Kind", "apiVersion"].iter().any(|word| text.contains(word)) && !is_about_redis(path, &text) => {
@@ -75,7 +76,7 @@ impl File {
             }
             Err(error) => (String::new(), Some(error)),
         };
-        let mut file = Self { path: path.to_owned(), read: Ok(set), part: OnceLock::new() };
+        let mut file = Self { path: path.to_owned(), read: Ok(set), part: OnceLock::new(), options: options.clone() };
         if let Some(error) = error {
             // What may not be read may be anything.
             let is_unknown = matches!(error, ManifestError::Unreadable { .. });
@@ -88,8 +89,8 @@ impl File {
         Some(file)
     }
 
-    pub(super) fn of_helmfile(path: &Path) -> Self {
-        Self { path: path.to_owned(), read: Ok(ManifestSet::default()), part: Part::known(Holds::Releases) }
+    pub(super) fn of_helmfile(path: &Path, options: &LoadOptions) -> Self {
+        Self { path: path.to_owned(), read: Ok(ManifestSet::default()), part: Part::known(Holds::Releases), options: options.clone() }
     }
 
     fn part(&self) -> &Part {
@@ -106,7 +107,7 @@ impl File {
             () if has_operator || roles.redis.iter().any(|redis| !redis.replicates) => Holds::Redis,
             () if !untested::unknown_servers(&index, &roles).is_empty() => Holds::Redis,
             () if roles.servers().next().is_some() => Holds::Followers,
-            () if !declared(&set.objects, &[]).is_empty() => Holds::Releases,
+            () if !declared(&set.objects, &[], &self.options).is_empty() => Holds::Releases,
             () => Holds::Other,
         };
         Part { holds, missing: if matches!(holds, Holds::Redis | Holds::Followers) { index.missing(&roles) } else { BTreeSet::new() } }

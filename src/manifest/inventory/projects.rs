@@ -2,7 +2,7 @@
 
 use super::Candidate;
 use crate::{
-    base::products::mentions_any_server,
+    base::{products::mentions_any_server, trust::Trust},
     manifest::{
         object::files,
         render::{compose, compose::ServiceNames},
@@ -19,18 +19,18 @@ use std::{
 type Services<'f> = BTreeMap<&'f PathBuf, OnceLock<ServiceNames>>;
 
 /// The projects with a Redis among the Compose files of a tree.
-pub(super) fn candidates(found: &[PathBuf]) -> Vec<Candidate> {
+pub(super) fn candidates(found: &[PathBuf], trust: &Trust) -> Vec<Candidate> {
     let overrides: BTreeSet<PathBuf> = found.iter().filter_map(|file| compose::override_of(file)).collect();
     let defaults: BTreeSet<&PathBuf> = found.iter().filter(|file| compose::has_default_name(file)).collect();
     let services: Services<'_> = found.iter().map(|file| (file, OnceLock::new())).collect();
     let project = |file: &PathBuf| {
         let own = [Some(file.clone()), compose::override_of(file)].into_iter().flatten();
         let paths: Vec<PathBuf> = if defaults.contains(file) {
-            compose::chosen_by_env(file).unwrap_or_else(|| own.collect())
+            compose::chosen_by_env(file, trust).unwrap_or_else(|| own.collect())
         } else {
             bases(file, &services, &defaults).into_iter().cloned().chain(own).collect()
         };
-        let sources = compose::sources(&paths);
+        let sources = compose::sources(&paths, trust);
         (paths, sources)
     };
     let own: Vec<PathBuf> = found.iter().filter(|file| !overrides.contains(*file)).cloned().collect();
@@ -44,7 +44,8 @@ pub(super) fn candidates(found: &[PathBuf]) -> Vec<Candidate> {
     let names_redis = |file: &PathBuf| {
         files::is_manifest_name(file) && files::read_text(file).is_ok_and(|text| mentions_any_server(&text) || text.contains("6379"))
     };
-    let with_redis = projects.into_iter().filter(|(paths, sources)| sources.iter().any(names_redis) || compose::has_redis_image(paths));
+    let with_redis =
+        projects.into_iter().filter(|(paths, sources)| sources.iter().any(names_redis) || compose::has_redis_image(paths, trust));
     let candidates = with_redis.map(|(paths, _)| Candidate::of_compose(paths));
     let mut names = BTreeSet::new();
     candidates

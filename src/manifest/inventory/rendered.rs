@@ -1,13 +1,16 @@
 //! The kustomizations and charts of a tree, and the files that belong to them.
 
 use super::{Candidate, Kind, candidate::Role};
-use crate::manifest::{
-    ChartOptions,
-    object::{files, files::Tree},
-    render::{
-        kustomization::Kustomization,
-        plan::{hints_at_redis, is_chart, may_lead_to_redis},
-        release::{Declared, chart_of_values, of_kustomization},
+use crate::{
+    base::trust::Trust,
+    manifest::{
+        ChartOptions,
+        object::{files, files::Tree},
+        render::{
+            kustomization::Kustomization,
+            plan::{hints_at_redis, is_chart, may_lead_to_redis},
+            release::{Declared, chart_of_values, of_kustomization},
+        },
     },
 };
 use std::{
@@ -36,14 +39,14 @@ pub(super) struct Rendered<'t> {
 }
 
 impl<'t> Rendered<'t> {
-    pub(super) fn of(top: &Path, tree: &'t Tree) -> Self {
+    pub(super) fn of(top: &Path, tree: &'t Tree, trust: &Trust) -> Self {
         let (mut referred, mut included, mut components) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let mut inflated = BTreeSet::new();
         for kustomization in files::on_all_cores(&tree.kustomizations, |folder| Kustomization::read(folder).ok().flatten()).iter().flatten()
         {
             let folder = files::normal(&kustomization.folder);
             referred.extend(kustomization.references());
-            inflated.extend(of_kustomization(kustomization).iter().flat_map(Declared::paths));
+            inflated.extend(of_kustomization(kustomization, trust).iter().flat_map(Declared::paths));
             included.extend(kustomization.bases().into_iter().filter(|base| base.starts_with(&folder) && !base.starts_with("..")));
             components.extend((kustomization.object.kind() == "Component").then_some(folder));
         }
@@ -81,7 +84,7 @@ impl<'t> Rendered<'t> {
     }
 
     /// Those that may have a Redis. In `top` itself they are named by their files, because the folder stands for all that it holds.
-    pub(super) fn candidates(&self, top: &Path) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, top: &Path, options: &ChartOptions) -> Vec<Candidate> {
         let kustomization = |folder: &PathBuf| {
             let normal = files::normal(folder);
             let is_base = folder.strip_prefix(top).unwrap_or(folder).iter().any(|name| BASES.iter().any(|base| name == *base));
@@ -104,7 +107,7 @@ impl<'t> Rendered<'t> {
             }
             let is_named_by_file = chart == top || files::kustomization_in(chart).is_some();
             all.push(Candidate::of(Kind::Chart, &if is_named_by_file { chart.join("Chart.yaml") } else { chart.clone() }));
-            let environments = files.iter().filter(|file| !ChartOptions::has_values() && chart_of_values(file) == Some(chart));
+            let environments = files.iter().filter(|file| options.values.is_empty() && chart_of_values(file) == Some(chart));
             all.extend(environments.map(|file| Candidate::of(Kind::Chart, file)));
         }
         all

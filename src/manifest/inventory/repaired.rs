@@ -1,10 +1,7 @@
 //! Loads a repaired copy of manifests that do not build, so that one error does not hide all others. It changes none of the user's files.
 
 use super::{Candidate, Deployment, Kind};
-use crate::{
-    base::trust,
-    manifest::{BuildRepair, Edit, Place, Roles, object::files},
-};
+use crate::manifest::{BuildRepair, Edit, LoadOptions, Place, Roles, object::files};
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
@@ -25,12 +22,12 @@ pub(crate) enum OnBuildError {
 
 impl Deployment {
     /// The deployment from a copy, with the places of the originals, if known repairs make it build. Otherwise it keeps its error.
-    pub(crate) async fn repaired(self, on_error: OnBuildError) -> Self {
+    pub(crate) async fn repaired(self, on_error: OnBuildError, options: &LoadOptions) -> Self {
         let is_known = || self.loaded.as_ref().is_err_and(|error| BuildRepair::of(error).is_some());
         if on_error == OnBuildError::Stop || !matches!(self.candidate.kind, Kind::Kustomization | Kind::Manifests) || !is_known() {
             return self;
         }
-        match Box::pin(load_repaired(&self.candidate)).await {
+        match Box::pin(load_repaired(&self.candidate, options)).await {
             Ok(Some(repaired)) if repaired.concerns_redis() => Self { name: self.name, candidate: self.candidate, ..repaired },
             Ok(_) => self,
             Err(error) => {
@@ -41,11 +38,11 @@ impl Deployment {
     }
 }
 
-async fn load_repaired(original: &Candidate) -> io::Result<Option<Deployment>> {
-    let (mut copy, mut repairs) = (Scratch::of(original)?, Vec::new());
+async fn load_repaired(original: &Candidate, options: &LoadOptions) -> io::Result<Option<Deployment>> {
+    let (mut copy, mut repairs) = (Scratch::of(original, options)?, Vec::new());
     let candidate = copy.candidate(original);
     while repairs.len() <= MOST_REPAIRS {
-        let mut deployment = candidate.load().await;
+        let mut deployment = candidate.load(options).await;
         match &mut deployment.loaded {
             // Findings about a Helm release render it again, when the copy is gone.
             Ok((set, releases)) if releases.is_empty() && !repairs.is_empty() => {
@@ -83,12 +80,12 @@ struct Scratch {
 }
 
 impl Scratch {
-    fn of(candidate: &Candidate) -> io::Result<Self> {
+    fn of(candidate: &Candidate, options: &LoadOptions) -> io::Result<Self> {
         let root = tempfile::tempdir_in(env::temp_dir().canonicalize()?)?;
         // The copies hold Secrets.
         fs::set_permissions(&root, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
         let copy = Self { root, here: env::current_dir()?, is_absolute: candidate.path().is_absolute(), insertions: Vec::new() };
-        for file in candidate.sources().iter().filter(|path| path.is_file() && trust::is_inside(path)) {
+        for file in candidate.sources(options).iter().filter(|path| path.is_file() && options.trust.is_inside(path)) {
             fs::create_dir_all(copy.path(file).with_file_name(""))?;
             fs::write(copy.path(file), fs::read(file)?)?;
         }

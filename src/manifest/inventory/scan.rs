@@ -10,7 +10,7 @@ use super::{
     walk::{Walk, walk},
 };
 use crate::manifest::{
-    ChartOptions, ManifestError, ManifestSet,
+    LoadOptions, ManifestError, ManifestSet,
     object::{files, yaml},
     redis::concern::is_compose,
     render::{
@@ -51,9 +51,9 @@ enum Read {
 
 impl Scan {
     /// One path of a command line, or its Compose files that are merged.
-    pub(super) fn of_given(paths: &[PathBuf]) -> Result<Self, ManifestError> {
+    pub(super) fn of_given(paths: &[PathBuf], options: &LoadOptions) -> Result<Self, ManifestError> {
         match paths {
-            [path] => Self::of(path, true),
+            [path] => Self::of(path, true, options),
             _ => Ok(Self::of_one(Candidate::of_compose(paths.to_vec()))),
         }
     }
@@ -63,12 +63,12 @@ impl Scan {
     }
 
     /// With `is_whole`, the folder itself is a candidate if all its objects can be applied together.
-    pub(super) fn of(top: &Path, is_whole: bool) -> Result<Self, ManifestError> {
+    pub(super) fn of(top: &Path, is_whole: bool, options: &LoadOptions) -> Result<Self, ManifestError> {
         if is_one_deployment(top) {
-            return Ok(Self::of_one(Candidate::named(top)));
+            return Ok(Self::of_one(Candidate::named(top, options)));
         }
         let Walk { tree, ignored, closed } = walk(top, !is_whole || top.join(".git").exists())?;
-        let rendered = Rendered::of(top, &tree);
+        let rendered = Rendered::of(top, &tree, &options.trust);
         let read = |path: &PathBuf| {
             let text = files::read_text(path);
             let declaring = text.as_ref().ok().filter(|text| may_declare(text));
@@ -84,7 +84,9 @@ impl Scan {
                     }
                 }
                 _ if rendered.owns(path) || is_helmfile(path) => Read::Other,
-                text => File::of(path, text).filter(|file| !ignored.contains(path) || file.is_bystander()).map_or(Read::Other, Read::Plain),
+                text => File::of(path, text, options)
+                    .filter(|file| !ignored.contains(path) || file.is_bystander())
+                    .map_or(Read::Other, Read::Plain),
             };
             (read, objects)
         };
@@ -99,12 +101,12 @@ impl Scan {
         }
         let helmfiles = helmfiles_in(top, &tree.files);
         let releases: Vec<Declared> =
-            declaring.iter().flat_map(|objects| declared(objects, &[])).chain(declared(&[], &helmfiles)).collect();
+            declaring.iter().flat_map(|objects| declared(objects, &[], options)).chain(declared(&[], &helmfiles, options)).collect();
         // Values for a chart may have any name, and a key `services`.
-        let values = releases.iter().flat_map(Declared::paths).chain(ChartOptions::given_values());
+        let values = releases.iter().flat_map(Declared::paths).chain(options.charts.values.iter().cloned());
         let values: BTreeSet<PathBuf> = values.map(|path| files::normal(&path)).collect();
         projects.retain(|path| !values.contains(&files::normal(path)));
-        plain.extend(helmfiles.iter().map(|path| File::of_helmfile(path)));
+        plain.extend(helmfiles.iter().map(|path| File::of_helmfile(path, options)));
         plain.sort_by(|one, other| one.path.cmp(&other.path));
         let mut scan =
             Self { counts: [tree.files.len(), tree.kustomizations.len(), rendered.charts.len(), projects.len()], ..Self::default() };
@@ -113,26 +115,26 @@ impl Scan {
             patches.map(|file| format!("skipped {}: without a selector it is a patch, and no kustomization lists it", file.display())),
         );
         scan.skipped = plain::remove_unrelated(&mut plain);
-        scan.candidates = rendered.candidates(top);
+        scan.candidates = rendered.candidates(top, &options.charts);
         if !(is_whole && scan.merge(top, &plain)?) {
             // Beside Compose files, the name of the folder stands for those too.
             let has_own_name = !projects.is_empty() && plain::is_in_one_part(top, &plain);
             scan.candidates.extend(plain::candidates(top, &plain, &rendered, is_whole && !has_own_name));
         }
         scan.defer(&releases);
-        scan.candidates.extend(projects::candidates(&projects));
-        scan.add_closed(closed, &projects);
-        if is_whole && scan.candidates.is_empty() && ChartOptions::has_other_files() && !plain.is_empty() {
-            return Ok(Self::of_one(Candidate::named(top)));
+        scan.candidates.extend(projects::candidates(&projects, &options.trust));
+        scan.add_closed(closed, &projects, options);
+        if is_whole && scan.candidates.is_empty() && !options.charts.with.is_empty() && !plain.is_empty() {
+            return Ok(Self::of_one(Candidate::named(top, options)));
         }
         scan.parsed = plain.into_iter().filter_map(File::into_parsed).collect();
         Ok(scan)
     }
 
     /// A folder that cannot be read may hold a Redis, unless a Compose service mounts it: containers write their data as other users.
-    fn add_closed(&mut self, closed: Vec<PathBuf>, projects: &[PathBuf]) {
+    fn add_closed(&mut self, closed: Vec<PathBuf>, projects: &[PathBuf], options: &LoadOptions) {
         let mounted: Vec<PathBuf> =
-            projects.iter().filter(|_| !closed.is_empty()).flat_map(|file| compose::mounted_folders(file)).collect();
+            projects.iter().filter(|_| !closed.is_empty()).flat_map(|file| compose::mounted_folders(file, &options.trust)).collect();
         for folder in closed {
             let normal = files::normal(&folder);
             if mounted.iter().any(|mounted| normal.starts_with(mounted) || mounted.starts_with(&normal)) {

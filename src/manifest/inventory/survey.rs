@@ -2,7 +2,7 @@
 
 use super::{Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, projects, scan::Scan, walk::walk, without_bare_charts};
 use crate::manifest::{
-    ManifestError,
+    LoadOptions, ManifestError,
     object::{
         files,
         json::{list, text},
@@ -24,17 +24,17 @@ pub(crate) struct Survey {
 
 impl Survey {
     /// Adds the wanted candidates below the current folder.
-    pub(crate) fn add_repository(&mut self, is_wanted: impl Fn(&Candidate) -> bool) -> Result<(), ManifestError> {
-        let mut scan = Scan::of(Path::new("."), false)?;
+    pub(crate) fn add_repository(&mut self, options: &LoadOptions, is_wanted: impl Fn(&Candidate) -> bool) -> Result<(), ManifestError> {
+        let mut scan = Scan::of(Path::new("."), false, options)?;
         scan.candidates.retain(is_wanted);
         self.add(scan);
         Ok(())
     }
 
     /// Adds those at the paths of a command line. Compose files that are merged come under the last one.
-    pub(crate) fn add_paths(&mut self, paths: &[PathBuf]) -> Result<(), ManifestError> {
+    pub(crate) fn add_paths(&mut self, paths: &[PathBuf], options: &LoadOptions) -> Result<(), ManifestError> {
         for group in projects::merged(paths) {
-            let mut scan = Scan::of_given(&group)?;
+            let mut scan = Scan::of_given(&group, options)?;
             scan.candidates.retain(|candidate| matches!(candidate.role, Role::Own | Role::Declared));
             if let ([sole], Some(path)) = (scan.candidates.as_mut_slice(), group.last()) {
                 let overriding = compose::override_of(path).filter(|_| sole.paths.len() == 1);
@@ -53,12 +53,12 @@ impl Survey {
     }
 
     /// Loads the candidates with these names, except those that another of them applies.
-    pub(crate) async fn load(&self, names: &BTreeSet<String>) -> Vec<Deployment> {
+    pub(crate) async fn load(&self, names: &BTreeSet<String>, options: &LoadOptions) -> Vec<Deployment> {
         let wanted = || self.candidates.iter().filter(|(name, _)| names.contains(*name));
         let mut scan = Scan::default();
         (scan.candidates, scan.declaring) = (wanted().map(|(_, candidate)| candidate.clone()).collect(), self.declaring.clone());
         let names: BTreeMap<&Path, &String> = wanted().map(|(name, candidate)| (candidate.path(), name)).collect();
-        let found = without_bare_charts(load_all(&mut scan, OnBuildError::Stop, true).await);
+        let found = without_bare_charts(load_all(&mut scan, OnBuildError::Stop, true, options).await);
         found.into_iter().map(|one| Deployment { name: names[one.candidate.path()].clone(), ..one }).collect()
     }
 
@@ -75,23 +75,23 @@ impl Candidate {
     }
 
     /// The paths at which loading begins.
-    pub(crate) fn roots(&self) -> Vec<PathBuf> {
+    pub(crate) fn roots(&self, options: &LoadOptions) -> Vec<PathBuf> {
         match (&self.plan, self.kind) {
             (Some(plan), _) => [&plan.files[..], &plan.kustomizations, &plan.charts].concat(),
-            (None, Kind::Compose) => self.sources().into_iter().collect(),
+            (None, Kind::Compose) => self.sources(options).into_iter().collect(),
             (None, _) => self.chart_of_values().into_iter().chain([self.folder()]).collect(),
         }
     }
 
     /// The chart, if it is one with its default values.
-    pub(crate) fn bare_chart(&self) -> Option<PathBuf> {
-        let mut folders = self.roots().into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
+    pub(crate) fn bare_chart(&self, options: &LoadOptions) -> Option<PathBuf> {
+        let mut folders = self.roots(options).into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
         folders.next().filter(|_| self.kind == Kind::Chart && self.chart_of_values().is_none())
     }
 
     /// Whether a part of it is in another repository, so that its files cannot show that it has no Redis.
-    pub(crate) fn has_remote_part(&self) -> bool {
-        self.roots().iter().any(|folder| {
+    pub(crate) fn has_remote_part(&self, options: &LoadOptions) -> bool {
+        self.roots(options).iter().any(|folder| {
             let about = files::read_text(&folder.join("Chart.yaml")).ok().and_then(|text| yaml::embedded(&text)).unwrap_or_default();
             let is_remote = |repository: &str| !repository.is_empty() && !repository.starts_with("file://");
             list(&about, "/dependencies").iter().any(|dependency| is_remote(text(dependency, "/repository")))

@@ -1,7 +1,7 @@
 //! The libraries that keep jobs in Redis, and how commands, settings and dependency files name them.
 
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{Place, object::files},
 };
 use serde_json::Value;
@@ -53,9 +53,9 @@ pub(in crate::manifest) fn named_by(words: &[String]) -> Option<&'static JobLibr
 }
 
 /// The first one that a dependency file in this folder names. A file that cannot be read shows nothing.
-pub(in crate::manifest) fn in_folder(folder: &Path) -> Option<(&'static JobLibrary, Place)> {
+pub(in crate::manifest) fn in_folder(folder: &Path, trust: &Trust) -> Option<(&'static JobLibrary, Place)> {
     let paths = DEPENDENCY_FILES.iter().map(|name| files::normal(&folder.join(name)));
-    paths.filter(|path| trust::is_inside(path)).find_map(|path| {
+    paths.filter(|path| trust.is_inside(path)).find_map(|path| {
         let (library, line) = in_text(&files::read_text(&path).ok()?)?;
         Some((library, Place { line, ..Place::of_file(path) }))
     })

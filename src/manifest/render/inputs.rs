@@ -8,6 +8,7 @@ use super::{
 use crate::{
     base::products::mentions_redis,
     manifest::{
+        LoadOptions,
         object::{files, json, yaml},
         redis::concern::is_of_tools,
     },
@@ -60,8 +61,8 @@ struct Node {
 }
 
 /// Which path leads to which, from the current folder. Each is read once.
-#[derive(Default)]
 pub(crate) struct InputGraph {
+    options: LoadOptions,
     /// Nothing outside this folder is read.
     top: PathBuf,
     nodes: BTreeMap<PathBuf, Node>,
@@ -70,8 +71,8 @@ pub(crate) struct InputGraph {
 }
 
 impl InputGraph {
-    pub(crate) fn within(top: &Path) -> Self {
-        Self { top: top.to_owned(), ..Self::default() }
+    pub(crate) fn within(top: &Path, options: LoadOptions) -> Self {
+        Self { top: top.to_owned(), options, nodes: BTreeMap::new(), releases: BTreeSet::new() }
     }
 
     pub(crate) fn inputs(&mut self, paths: &[PathBuf]) -> Inputs {
@@ -112,14 +113,14 @@ impl InputGraph {
         if let Some(Ok(Some(kustomization))) = files::is_kustomization_file(file).then(|| Kustomization::read(&file.with_file_name(""))) {
             let file_of = |path: PathBuf| if path.is_file() { Some(path) } else { files::kustomization_in(&path) };
             node.next.extend(kustomization.references().into_iter().filter_map(file_of));
-            releases = of_kustomization(&kustomization);
+            releases = of_kustomization(&kustomization, &self.options.trust);
             let patches = kustomization.patches().into_iter().map(|patch| patch.object.json);
             node.own.may_be_more = patches.chain([kustomization.object.json["replacements"].clone()]).any(|patch| redirects(&patch));
         } else if is_helmfile(file) {
-            releases = declared(&[], &[file.to_owned()]);
+            releases = declared(&[], &[file.to_owned()], &self.options);
         } else if may_declare(&text) {
             let objects = yaml::documents(&text, &Arc::new(file.to_owned()));
-            releases = declared(&objects, &[]);
+            releases = declared(&objects, &[], &self.options);
             let mut patches = objects.iter().flat_map(|object| json::list(&object.json, "/spec/patches"));
             node.own.may_be_more = patches.any(|entry| yaml::embedded(json::text(entry, "/patch")).is_some_and(|patch| redirects(&patch)))
                 || objects
@@ -171,7 +172,7 @@ fn of_chart(chart: &Path) -> Node {
         |text: &String| may_declare(text) && ["Application", "HelmRelease", "Kustomization"].iter().any(|kind| text.contains(kind));
     let links = own.iter().filter(|file| file.is_symlink());
     let may_be_more = texts.iter().any(declares) || links.clone().any(|link| link.is_dir());
-    let next = Release::of_folder(chart).paths().chain(links.cloned()).collect();
+    let next = Release::folders_of(chart).into_iter().chain(links.cloned()).collect();
     Node { own: Inputs { files: own.iter().map(|file| files::normal(file)).collect(), may_be_more }, next }
 }
 

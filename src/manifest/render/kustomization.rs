@@ -1,7 +1,7 @@
 //! Reads a user's kustomization file to find sources in it; kustomize alone decides what it means.
 
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -87,7 +87,7 @@ impl Kustomization {
     }
 
     /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.
-    pub(in crate::manifest) fn check_references(folder: &Path, mut edited: Option<&Self>) -> Result<(), ManifestError> {
+    pub(in crate::manifest) fn check_references(folder: &Path, mut edited: Option<&Self>, trust: &Trust) -> Result<(), ManifestError> {
         traverse(&files::normal(folder), |folder| {
             let mut folders = Vec::new();
             files::kustomization_in(folder).iter().try_for_each(|file| check_size(file))?;
@@ -98,16 +98,16 @@ impl Kustomization {
                 let path = files::normal(&folder.join(written));
                 // Kustomize fetches anything that is no file, with the logins of this machine.
                 let is_remote = !path.exists() && !written.contains('\n') && (written.contains(':') || written.contains("github.com"));
-                if !(if is_remote { trust::admits_reference(repository_of(written)) } else { trust::admits_path(&path) }) {
+                if !(if is_remote { trust.admits_reference(repository_of(written)) } else { trust.admits_path(&path) }) {
                     let place = kustomization.object.place_of(&at);
-                    return Err(ManifestError::Outside { place, words: trust::outside_message(Path::new(written)) });
+                    return Err(ManifestError::Outside { place, words: trust.refuse_path(Path::new(written)) });
                 }
                 folders.extend(path.is_dir().then_some(path));
             }
             kustomization
                 .references()
                 .iter()
-                .filter(|path| path.is_file() && trust::is_inside(path))
+                .filter(|path| path.is_file() && trust.is_inside(path))
                 .try_for_each(|path| check_size(path))?;
             Ok(folders)
         })

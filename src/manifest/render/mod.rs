@@ -9,6 +9,7 @@ pub(super) mod kustomization;
 pub(super) mod kustomize;
 pub(super) mod listing;
 pub(super) mod load;
+pub(super) mod options;
 pub(super) mod origin;
 pub(super) mod overlay;
 pub(super) mod plan;

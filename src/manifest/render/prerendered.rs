@@ -52,7 +52,8 @@ mod tests {
         let objects = |text: &str| yaml::documents(text, &Arc::default()).into_iter().map(|object| object.json).collect::<Vec<_>>();
         for (name, _) in rendered() {
             let (folder, system) = (root.join("k8s").join(name), root.join("k8s").join(name.split('/').next().unwrap()));
-            let (output, wrapper) = kustomize::render(&kustomize::Build::of(&folder), &BTreeMap::new()).await.unwrap();
+            let (output, wrapper) =
+                kustomize::render(&kustomize::Build::of(&folder, &crate::base::trust::Trust::inherited()), &BTreeMap::new()).await.unwrap();
             let [old, new] = [&wrapper, &folder].map(|from| files::relative(from, &system).display().to_string());
             let text = output.text.replace(&old, &new);
             if env::var_os("UPDATE").is_some_and(|value| value == "1") {

@@ -3,8 +3,7 @@
 use crate::{
     base::{
         host::{ThisHost, programs::old_helm},
-        trust,
-        trust::Environment,
+        trust::Trust,
     },
     manifest::ManifestError,
 };
@@ -28,18 +27,10 @@ pub(in crate::manifest) struct Output {
 pub(in crate::manifest) async fn run(
     program: &Path,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-) -> Result<Result<Output, String>, ManifestError> {
-    run_with(program, arguments, trust::environment()).await
-}
-
-/// The same with only these variables; `None` passes on all.
-pub(in crate::manifest) async fn run_with(
-    program: &Path,
-    arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-    environment: Option<Environment>,
+    trust: &Trust,
 ) -> Result<Result<Output, String>, ManifestError> {
     let mut command = tokio::process::Command::new(program);
-    if let Some(environment) = environment {
+    if let Some(environment) = trust.environment() {
         command.env_clear().envs(environment);
     }
     // They are written in Go and end soon, so they need not collect garbage as often as a server does.

@@ -3,7 +3,7 @@
 use crate::{
     base::redact::Redactor,
     manifest::{
-        ChartOptions, ManifestSet,
+        ManifestSet,
         object::{files, yaml},
     },
 };
@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};
 
 impl ManifestSet {
-    /// Makes the passwords of the set known to a redactor.
+    /// Makes the passwords of the set known to a redactor. Those of `--values` come from `ChartOptions::teach_secrets`.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         let folders: BTreeSet<&Path> = self.objects.iter().flat_map(|object| object.place.file.ancestors().skip(1)).collect();
         let charts = folders.into_iter().filter(|folder| folder.join("Chart.yaml").is_file());
         // A file that cannot be read gave the set no value.
-        let values = charts.flat_map(ChartOptions::values_files).filter_map(|file| yaml::embedded(&files::read_text(&file).ok()?));
+        let values = charts.filter_map(|chart| yaml::embedded(&files::read_text(&chart.join("values.yaml")).ok()?));
         let inputs: Vec<Value> = values.chain(self.compose_inputs()).collect();
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
     }

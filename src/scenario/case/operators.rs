@@ -49,7 +49,7 @@ pub(crate) async fn resolve(
         };
         for tree in trees {
             if !is_whole(&objects) {
-                objects.extend(around_group(tree, resource.group()).await?);
+                objects.extend(around_group(tree, resource.group(), &subject.options).await?);
                 objects = installation(resource, &objects);
             }
         }

@@ -3,7 +3,7 @@
 use crate::{
     config_file::Config,
     manifest::{
-        BuildRepair, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
+        BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
         applications::{Applications, RunApplications, Workers},
         compose,
         inventory::{Candidate, OnBuildError},
@@ -75,6 +75,8 @@ pub struct Subject {
     pub system: System,
     /// What the config file says about its servers and images.
     pub(crate) config: Config,
+    /// How its manifests are read, and what they and its features may reach.
+    pub(crate) options: LoadOptions,
     /// Manifests that supply what the system's own do not contain, such as Secrets.
     with: Vec<PathBuf>,
     old: Option<OldManifests>,
@@ -103,8 +105,9 @@ impl Subject {
         old: Option<OldManifests>,
         config: Config,
         run_applications: Option<RunApplications>,
+        options: LoadOptions,
     ) -> Arc<Self> {
-        Arc::new(Self { run_applications, ..Self::unrendered(system, with, old, config) })
+        Arc::new(Self { run_applications, ..Self::unrendered(system, with, old, config, options) })
     }
 
     /// The same system with these sets in place of what its files hold.
@@ -118,15 +121,16 @@ impl Subject {
             untested: Some(untested),
             run_applications: self.run_applications.clone(),
             remarks: BTreeSet::from_iter(self.remarks()).into(),
-            ..Self::unrendered(self.system.clone(), self.with.clone(), old, self.config.clone())
+            ..Self::unrendered(self.system.clone(), self.with.clone(), old, self.config.clone(), self.options.clone())
         })
     }
 
-    fn unrendered(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config) -> Self {
+    fn unrendered(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config, options: LoadOptions) -> Self {
         Self {
             untested: None,
             system,
             config,
+            options,
             with,
             old,
             supplied: OnceCell::new(),
@@ -313,7 +317,11 @@ impl Subject {
             return rendered;
         }
         let is_reported = |repair: &BuildRepair| self.build_repairs().iter().any(|known| known.place == repair.place);
-        let loaded = Box::pin(async { Candidate::named(path).load().await.repaired(OnBuildError::RepairCopy).await }).await.loaded;
+        let options = &self.options;
+        let loaded =
+            Box::pin(async { Candidate::named(path, options).load(options).await.repaired(OnBuildError::RepairCopy, options).await })
+                .await
+                .loaded;
         if loaded.as_ref().is_ok_and(|(_, releases)| releases.repaired.iter().all(is_reported)) {
             self.take(path, loaded).await;
         }
@@ -334,7 +342,7 @@ impl Subject {
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             images.extend(container.ports().into_iter().filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))));
         }
-        let project = compose::load(&compose::files_of(&folder), &images).transpose()?;
+        let project = compose::load(&compose::files_of(&folder), &images, &self.options.trust).transpose()?;
         Some(Variant::Overlay(folder, project.map(|(set, _)| Arc::new(set)).map_err(Arc::new)))
     }
 
@@ -355,7 +363,7 @@ impl Subject {
         if let Some(known) = rendered.get(path) {
             return known.clone();
         }
-        let set = self.keep_releases(path, Box::pin(ManifestSet::load_with_releases(path)).await);
+        let set = self.keep_releases(path, Box::pin(ManifestSet::load_with_releases(path, &self.options)).await);
         rendered.insert(path.to_path_buf(), set.clone());
         set
     }

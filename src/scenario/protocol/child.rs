@@ -1,7 +1,7 @@
 //! Starts a run and reads its reply.
 
 use super::{DecodeError, Message, Request, Results, TestOutcome, decode};
-use crate::{base::trust::Environment, report::inert, verdicts::Exit};
+use crate::{base::trust::Trust, report::inert, verdicts::Exit};
 use anyhow::Context as _;
 use std::{
     env,
@@ -25,8 +25,8 @@ pub(crate) struct Call<'a> {
     /// The flags and names that a user could give too.
     pub(crate) arguments: &'a [String],
     pub(crate) folder: &'a Path,
-    /// Replaces the variables of this process.
-    pub(crate) environment: Option<Environment>,
+    /// The child gets no more than this.
+    pub(crate) trust: &'a Trust,
     /// Pass its standard error on.
     pub(crate) shows_log: bool,
 }
@@ -49,7 +49,7 @@ impl Call<'_> {
     pub(crate) async fn run(self, on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
         let mut command = Command::new(env::current_exe().context("this program cannot be started again")?);
         command.arg0(PROGRAM).arg("verify").arg(self.request.argument().context("the request cannot be written")?).args(self.arguments);
-        if let Some(environment) = self.environment {
+        if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
         command.current_dir(self.folder);

@@ -1,7 +1,7 @@
 //! A `kubectl` for a person: a runbook's own, at a path that can be called from any terminal of this machine.
 
 use super::{RunbookError, server::Server};
-use crate::targets::Target;
+use crate::{manifest::LoadOptions, targets::Target};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -18,9 +18,14 @@ impl Front {
     /// # Errors
     /// [`RunbookError::NoRoom`] when the directory or the socket in it cannot be made.
     pub async fn open(target: Arc<dyn Target>, room: &Path, name: &str) -> Result<Self, RunbookError> {
+        Self::open_with(target, room, name, LoadOptions::of_library()).await
+    }
+
+    /// The same with the options by which `kubectl apply -k` reads manifests.
+    pub(crate) async fn open_with(target: Arc<dyn Target>, room: &Path, name: &str, options: LoadOptions) -> Result<Self, RunbookError> {
         let no_room = |cause| RunbookError::NoRoom { room: room.to_owned(), cause };
         let program = std::env::current_exe().map_err(no_room)?;
-        let server = Server::start(target, room, name, &program).await.map_err(no_room)?;
+        let server = Server::start(target, room, name, &program, options).await.map_err(no_room)?;
         Ok(Self { server })
     }
 

@@ -6,7 +6,7 @@ use super::{
     server::{KubectlCall, Server, Trouble},
     wire::{SOCKET, SOCKET_FILE},
 };
-use crate::{base::wait::at_most, targets::Target};
+use crate::{base::wait::at_most, manifest::LoadOptions, targets::Target};
 use nix::{
     errno::Errno,
     sys::signal::{Signal, killpg},
@@ -139,6 +139,7 @@ impl RunbookOutput {
 pub struct Runbook {
     room: PathBuf,
     program: PathBuf,
+    options: LoadOptions,
 }
 
 impl Runbook {
@@ -147,9 +148,13 @@ impl Runbook {
     /// # Errors
     /// [`RunbookError::NoRoom`] where this program's path cannot be found.
     pub fn new(room: impl Into<PathBuf>) -> Result<Self, RunbookError> {
-        let room = room.into();
+        Self::with_options(room.into(), LoadOptions::of_library())
+    }
+
+    /// The same with the options by which `kubectl apply -k` reads manifests.
+    pub(crate) fn with_options(room: PathBuf, options: LoadOptions) -> Result<Self, RunbookError> {
         let program = std::env::current_exe().map_err(|cause| RunbookError::NoRoom { room: room.clone(), cause })?;
-        Ok(Self { room, program })
+        Ok(Self { room, program, options })
     }
 
     /// Takes another program as `kubectl`.
@@ -176,7 +181,7 @@ impl Runbook {
         let bash = which::which("bash").map_err(RunbookError::NoBash)?;
         let no_room = |cause| RunbookError::NoRoom { room: self.room.clone(), cause };
         let no_shell = |cause| RunbookError::NoShell { block: block.place.to_string(), directory: directory.to_owned(), cause };
-        let server = Server::start(target, &self.room, "runbook", &self.program).await.map_err(no_room)?;
+        let server = Server::start(target, &self.room, "runbook", &self.program, self.options.clone()).await.map_err(no_room)?;
         let failed_line = server.file("failed-line");
         let begun = Instant::now();
         let mut command = Command::new(bash);

@@ -6,7 +6,10 @@ use super::{
     verbs::{self, Call, Halt},
     wire::{self, Header, LONGEST, SOCKET_FILE, Tag},
 };
-use crate::targets::{Applied, Target, TargetError, Unsupported};
+use crate::{
+    manifest::LoadOptions,
+    targets::{Applied, Target, TargetError, Unsupported},
+};
 use std::{
     fmt, fs, io,
     os::unix::{
@@ -86,12 +89,12 @@ pub(super) struct Server {
 
 impl Server {
     /// Begins to listen in a new directory within `room`, whose name begins with `name` and where `bin/kubectl` leads to `program`.
-    pub(super) async fn start(target: Arc<dyn Target>, room: &Path, name: &str, program: &Path) -> io::Result<Self> {
+    pub(super) async fn start(target: Arc<dyn Target>, room: &Path, name: &str, program: &Path, options: LoadOptions) -> io::Result<Self> {
         let (room, name, program) = (room.to_owned(), name.to_owned(), program.to_owned());
         let prepared = tokio::task::spawn_blocking(move || prepare(&room, &name, &program)).await;
         let (room, listener) = prepared.map_err(io::Error::other)??;
         let calls = Arc::new(Mutex::new(Vec::new()));
-        let listening = tokio::spawn(listen(UnixListener::from_std(listener)?, target, Arc::clone(&calls)));
+        let listening = tokio::spawn(listen(UnixListener::from_std(listener)?, target, Arc::clone(&calls), options));
         Ok(Self { room, calls, listening })
     }
 
@@ -148,14 +151,14 @@ fn own_directory(room: &Path, name: &str) -> io::Result<PathBuf> {
     }
 }
 
-async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>) {
+async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, options: LoadOptions) {
     // Dropped with this task, and then every call that is under way ends too.
     let mut serving = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    serving.spawn(serve(stream, Arc::clone(&target), Arc::clone(&calls)));
+                    serving.spawn(serve(stream, Arc::clone(&target), Arc::clone(&calls), options.clone()));
                 }
                 Err(error) => tracing::warn!(%error, "a call of kubectl was not accepted"),
             },
@@ -166,7 +169,7 @@ async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mute
     }
 }
 
-async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>) {
+async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, options: LoadOptions) {
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let mut line = String::new();
@@ -181,7 +184,7 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
     let begun = Instant::now();
     let (said, to_say) = mpsc::channel(16);
     let (pieces, input) = mpsc::channel(4);
-    let mut call = Call { target, cwd: header.cwd, umask: header.umask, said, input, applied: Applied::default() };
+    let mut call = Call { target, cwd: header.cwd, umask: header.umask, said, input, applied: Applied::default(), options };
     let mut stderr = Bounded::default();
     let ended = tokio::select! {
         ended = async {

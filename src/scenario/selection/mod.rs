@@ -6,9 +6,10 @@ pub(crate) mod home;
 mod subjects;
 
 use crate::{
+    base::trust::Trust,
     config_file::Config,
     manifest,
-    manifest::{STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
+    manifest::{LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
     scenario::{case::OldManifests, problem::Problem},
 };
 pub(crate) use charts::Charts;
@@ -26,6 +27,7 @@ pub(crate) struct Selection {
     pub(crate) guarantees: Vec<String>,
     pub(crate) values: Vec<PathBuf>,
     pub(crate) charts: Charts,
+    pub(crate) trust: Trust,
     /// The arguments that choose the target.
     pub(crate) place: Vec<String>,
     /// Several runs can use the target at the same time.
@@ -50,9 +52,9 @@ impl Selection {
         named.filter(|path| path.exists())
     }
 
-    /// Makes `--values` and the other flags for charts apply to every chart that is read afterwards.
-    pub(crate) fn apply_values(&self, config: &Config) {
-        self.charts.options(&self.values, &self.with, config).apply();
+    /// How its manifests are read.
+    pub(crate) fn load_options(&self, config: &Config) -> LoadOptions {
+        LoadOptions::new(self.charts.options(&self.values, &self.with, config), self.trust.clone())
     }
 
     /// Whether a name is a chart that Helm fetches.
@@ -61,13 +63,14 @@ impl Selection {
     }
 
     /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
-    pub(crate) fn reads(&self) -> Vec<PathBuf> {
+    pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
+        let options = &self.load_options(config);
         let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) =
             self.manifests().partition(|path| self.manifests.is_none() && path.join(".git").exists());
         // Of a repository only its deployments, and what marks its root.
         let of_roots = roots.iter().flat_map(|root| {
-            let candidates = inventory::in_repository(root).unwrap_or_default();
-            candidates.into_iter().flat_map(|candidate| candidate.sources()).chain([root.join(".git/HEAD")])
+            let candidates = inventory::in_repository(root, options).unwrap_or_default();
+            candidates.into_iter().flat_map(|candidate| candidate.sources(options)).chain([root.join(".git/HEAD")])
         });
         let trees = paths.iter().filter(|path| *path != Path::new(STANDARD_INPUT)).map(|path| {
             // A Compose file names others beside it.
@@ -86,7 +89,7 @@ impl Selection {
         // Releases name charts and values elsewhere in the tree.
         let elsewhere = paths.iter().flat_map(|path| {
             let home = manifest::normal(&manifest::home(path));
-            manifest::sources(path).into_iter().filter(move |source| !source.starts_with(&home))
+            manifest::sources(path, options).into_iter().filter(move |source| !source.starts_with(&home))
         });
         trees
             .chain(elsewhere.chain(of_roots).filter(|path| path.exists()))

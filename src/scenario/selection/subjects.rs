@@ -47,12 +47,15 @@ impl Selection {
             |(system, _): &Chosen| config.systems.own.contains_key(&system.name) || config.built_ins.find(&system.name).is_some();
         let (named, of_paths): (Vec<Chosen>, Vec<Chosen>) = self.systems(config, spare)?.into_iter().partition(is_named);
         let mut subjects = Subjects { all: named.into_iter().map(|system| self.subject(system, config)).collect(), ..Subjects::default() };
+        let options = &self.load_options(config);
         for subject in subjects.all.iter().filter(|_| self.on_build_error == OnBuildError::RepairCopy) {
             let path = &subject.system.manifests;
-            subject.take(path, Candidate::named(path).load().await.repaired(self.on_build_error).await.loaded).await;
+            subject
+                .take(path, Candidate::named(path, options).load(options).await.repaired(self.on_build_error, options).await.loaded)
+                .await;
         }
         let paths: Vec<PathBuf> = of_paths.iter().map(|(system, _)| system.manifests.clone()).collect();
-        let inventory = Inventory::load(&paths, self.on_build_error).await.map_err(problem_of)?;
+        let inventory = Inventory::load(&paths, self.on_build_error, options).await.map_err(problem_of)?;
         if let ([first, second, ..], Some(_)) = (inventory.deployments.as_slice(), &self.old) {
             return Err(Problem::usage(format!("--from needs exactly one path to upgrade to, such as {} or {}", first.name, second.name)));
         }
@@ -61,7 +64,7 @@ impl Selection {
             let system = System { tree: name.clone().into(), manifests: candidate.path().to_owned(), name: name.clone(), documents };
             let subject = self.subject((system, Vec::new()), config);
             if let Some(old) = &self.old
-                && let Ok(Inventory { deployments, .. }) = Inventory::of(std::slice::from_ref(&old.path)).await
+                && let Ok(Inventory { deployments, .. }) = Inventory::of(std::slice::from_ref(&old.path), options).await
                 && let Ok([sole]) = <[Deployment; 1]>::try_from(deployments)
             {
                 subject.take(&old.path, sole.loaded).await;
@@ -79,7 +82,14 @@ impl Selection {
     }
 
     fn subject(&self, (system, remarks): Chosen, config: &Config) -> Arc<Subject> {
-        let subject = Subject::configured(system, self.with.clone(), self.old.clone(), config.clone(), self.run_applications());
+        let subject = Subject::configured(
+            system,
+            self.with.clone(),
+            self.old.clone(),
+            config.clone(),
+            self.run_applications(),
+            self.load_options(config),
+        );
         remarks.into_iter().for_each(|remark| subject.remark(remark));
         subject
     }
@@ -90,7 +100,6 @@ impl Selection {
     /// A problem with a feature, or a guarantee that no document has.
     fn systems(&self, config: &Config, spare: &Path) -> Result<Vec<Chosen>, Problem> {
         let names = self.names(config)?;
-        self.apply_values(config);
         let home = home(spare)?;
         let systems: Vec<Chosen> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
         let ids: Vec<&str> = systems

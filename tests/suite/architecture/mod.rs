@@ -234,3 +234,34 @@ fn what_is_left_to_do_stands_in_an_issue() {
         }
     }
 }
+
+#[test]
+fn only_commands_and_released_functions_choose_their_own_trust() {
+    const DEFAULTS: [(&str, &[&str]); 7] = [
+        ("Trust::inherited(", &["src/cli", "src/manifest/render/options.rs"]),
+        (
+            "LoadOptions::of_library(",
+            &[
+                "src/manifest/render/load/mod.rs",
+                "src/manifest/inventory/mod.rs",
+                "src/scenario/runbook/run.rs",
+                "src/scenario/runbook/front.rs",
+            ],
+        ),
+        ("ManifestSet::load(", &["src/rules/recorded.rs"]),
+        // A sample for tests.
+        ("Subject::new(", &["src/scenario/case/sharing.rs"]),
+        ("Subject::supplied(", &[]),
+        ("Runbook::new(", &[]),
+        ("Front::open(", &[]),
+    ];
+    let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
+    for path in sources("src").into_iter().filter(|path| !is_test(path) && !path.starts_with("src/compat")) {
+        let text = read(&path);
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        for (call, callers) in DEFAULTS {
+            let may_call = callers.iter().any(|caller| path.starts_with(caller));
+            assert!(may_call || !code.contains(call), "{} calls {call}): pass the LoadOptions of the run", path.display());
+        }
+    }
+}

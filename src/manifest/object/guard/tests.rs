@@ -84,7 +84,10 @@ async fn a_refusal_names_the_file(#[case] files: Files, #[case] expected: &str) 
 async fn what_is_reached_again_is_read_once(#[case] files: Files) {
     let top = repository(files);
     let set = ManifestSet::load(&top.path().join("0")).await.expect("a set");
-    assert_eq!((Roles::of(&set).redis.len(), sources(&top.path().join("0")).is_empty()), (1, false));
+    assert_eq!(
+        (Roles::of(&set).redis.len(), sources(&top.path().join("0"), &crate::manifest::LoadOptions::of_library()).is_empty()),
+        (1, false)
+    );
 }
 
 #[tokio::test]
@@ -92,7 +95,7 @@ async fn the_name_of_a_chart_in_a_helm_repository_is_no_path() {
     let spec = json!({"chart": {"spec": {"chart": "wiki", "sourceRef": {"kind": "HelmRepository", "name": "elsewhere"}}}});
     let release = json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease", "metadata": {"name": "wiki"}, "spec": spec});
     let top = repository(files(&[("wiki/release.yaml", &release.to_string()), ("wiki/pod.yaml", POD)]));
-    let (_, releases) = ManifestSet::load_with_releases(top.path()).await.expect("a set");
+    let (_, releases) = ManifestSet::load_with_releases(top.path(), &crate::manifest::LoadOptions::of_library()).await.expect("a set");
     assert_eq!((releases.untested.len(), releases.left_out.len()), (0, 1));
 }
 

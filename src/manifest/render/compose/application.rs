@@ -61,7 +61,9 @@ impl Project {
         let context = self.path(text(service, "/build/context"));
         // In a repository of several applications, each has its files beside its Dockerfile.
         let beside = text(service, "/build/dockerfile").rsplit_once('/').map(|(folder, _)| context.join(folder));
-        if let Some((library, place)) = beside.into_iter().chain([context]).find_map(|folder| job_libraries::in_folder(&folder)) {
+        if let Some((library, place)) =
+            beside.into_iter().chain([context]).find_map(|folder| job_libraries::in_folder(&folder, &self.trust))
+        {
             deployment.places.insert(format!("{BUILD}/{}", library.name), place);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Project;
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         ImageRef,
         object::{
@@ -34,33 +34,33 @@ impl Project {
         let context = self.path(text(build, "/context"));
         let file = files::normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
         let inline = build["dockerfile_inline"].as_str().map(str::to_owned);
-        let instructions = instructions(&inline.or_else(|| trust::is_inside(&file).then(|| files::read_text(&file).ok())?)?);
+        let instructions = instructions(&inline.or_else(|| self.trust.is_inside(&file).then(|| files::read_text(&file).ok())?)?);
         ImageRef::parse(&base_image(&instructions, build)?).family()?;
         let copies = instructions.iter().filter(|(name, _)| name == "COPY" || name == "ADD");
         let sources = copies.filter_map(|(_, words)| words.split_last()).flat_map(|(_, sources)| sources);
         // A pattern stands for its folder.
         let fixed = |source: &String| source.split('/').take_while(|part| !part.contains(['*', '?', '$'])).collect::<PathBuf>();
-        let copied = files_below(sources.map(|source| context.join(fixed(source))).collect());
+        let copied = files_below(sources.map(|source| context.join(fixed(source))).collect(), &self.trust);
         Some(RedisBuild { files: copied.into_iter().chain([file]).collect() })
     }
 }
 
 impl RedisBuild {
     /// A hash of its files without their comments.
-    pub(super) fn digest(&self) -> String {
+    pub(super) fn digest(&self, trust: &Trust) -> String {
         let mut hash = Sha256::new();
         // The build would report a file that cannot be read.
-        for bytes in self.files.iter().filter(|file| trust::is_inside(file)).filter_map(|file| fs::read(file).ok()) {
+        for bytes in self.files.iter().filter(|file| trust.is_inside(file)).filter_map(|file| fs::read(file).ok()) {
             code_lines(&String::from_utf8_lossy(&bytes)).for_each(|line| hash.update(format!("{line}\n")));
         }
         format!("{:x}", hash.finalize())
     }
 }
 
-fn files_below(mut open: Vec<PathBuf>) -> Vec<PathBuf> {
+fn files_below(mut open: Vec<PathBuf>, trust: &Trust) -> Vec<PathBuf> {
     let mut found = Vec::new();
     while let Some(path) = open.pop() {
-        if trust::is_inside(&path) && !path.is_symlink() && !path.ends_with(".git") {
+        if trust.is_inside(&path) && !path.is_symlink() && !path.ends_with(".git") {
             open.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
             found.extend(path.is_file().then(|| files::normal(&path)));
         }

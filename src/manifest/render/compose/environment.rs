@@ -7,7 +7,7 @@ use super::{
     variables::{Variables, interpolate},
 };
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         ManifestError, Place,
         object::{
@@ -29,8 +29,8 @@ pub(super) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 /// Endings of the samples that projects keep of their env files.
 const SAMPLES: [&str; 5] = [".example", ".sample", ".template", ".dist", "-example"];
 
-#[derive(Default)]
 pub(super) struct Environment {
+    trust: Trust,
     /// The variables of this process, which outweigh those of any file.
     pub(super) process: Variables,
     /// The env files that were read.
@@ -43,27 +43,32 @@ pub(super) struct Environment {
 }
 
 /// Refuses a file outside the repository, if the change is not trusted.
-pub(super) fn admit(file: &Path, place: &Place) -> Result<(), ManifestError> {
-    trust::admits_path(file)
-        .then_some(())
-        .ok_or_else(|| ManifestError::Compose { place: place.clone(), words: trust::outside_message(file) })
+pub(super) fn admit(file: &Path, place: &Place, trust: &Trust) -> Result<(), ManifestError> {
+    trust.admits_path(file).then_some(()).ok_or_else(|| ManifestError::Compose { place: place.clone(), words: trust.refuse_path(file) })
 }
 
 impl Environment {
-    pub(super) fn new(guard: Guard) -> Self {
-        Self { guard, ..Self::default() }
+    pub(super) fn new(guard: Guard, trust: &Trust) -> Self {
+        Self {
+            guard,
+            trust: trust.clone(),
+            process: Variables::new(),
+            files: BTreeSet::new(),
+            missing: BTreeMap::new(),
+            invalid: BTreeMap::new(),
+        }
     }
 
     /// In `gate`, each file of the base admits the variables that it names.
     pub(super) fn read_process(&mut self) {
-        let all = trust::compose_environment().unwrap_or_else(|| env::vars_os().collect());
+        let all = self.trust.compose_environment().unwrap_or_else(|| env::vars_os().collect());
         self.process = all.into_iter().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect();
         self.process.retain(|name, value| name != PROJECT_NAME || !value.is_empty());
     }
 
     /// Adds the variables of a file to `own`. Returns whether it could be read: it may be absent or encrypted.
     fn read(&mut self, file: &Path, format: Format, outer: &[&Variables], own: &mut Variables) -> Result<bool, ManifestError> {
-        let Some(text) = trust::admits_path(file).then(|| files::read_text(file).ok()).flatten() else { return Ok(false) };
+        let Some(text) = self.trust.admits_path(file).then(|| files::read_text(file).ok()).flatten() else { return Ok(false) };
         self.files.insert(files::normal(file));
         let invalid = env_file::parse((file, &text), format, &[&[&self.process], outer].concat(), own, &self.guard)?;
         self.invalid.extend(invalid.map(|place| (file.to_owned(), place)));
@@ -79,7 +84,7 @@ impl Environment {
     ) -> Result<Variables, ManifestError> {
         let mut own = Variables::new();
         for file in files.iter().filter(|file| *file != Path::new("/dev/null")) {
-            named_at.map_or(Ok(()), |place| admit(file, place))?;
+            named_at.map_or(Ok(()), |place| admit(file, place, &self.trust))?;
             if !self.read(file, Format::Dotenv, &[outer], &mut own)? {
                 self.missing.extend(named_at.map(|place| (file.clone(), place.clone())));
             }
@@ -106,7 +111,7 @@ impl Environment {
         let (given, mut all) = (texts(service, "/environment"), Variables::new());
         for entry in list(service, "/env_file") {
             let file = files::normal(&folder.join(text(entry, "/path")));
-            admit(&file, place)?;
+            admit(&file, place, &self.trust)?;
             let format = if entry["format"] == "raw" { Format::Raw } else { Format::Dotenv };
             if !self.read(&file, format, &[outer, &given], &mut all)? && entry["required"] != false {
                 all.extend(self.stand_in(&file, service, outer, place)?);

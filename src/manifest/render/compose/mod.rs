@@ -35,7 +35,7 @@ use self::{
     written::{File, Written},
 };
 use crate::{
-    base::{products, trust},
+    base::{products, trust::Trust},
     manifest::{
         Edit, Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
@@ -93,8 +93,8 @@ const ENV_FILES: &str = "/env-files/";
 type Remarks = Vec<(Place, String)>;
 
 /// What Docker Compose would run, with what is needed to read it.
-#[derive(Default)]
 struct Project {
+    trust: Trust,
     /// The services, volumes, configurations and secrets, variables resolved.
     model: Value,
     written: Written,
@@ -113,10 +113,14 @@ struct Project {
 
 /// The set of a project's files, and the services that may be a Redis and cannot run; `None` if the files have no services. A service without
 /// an image gets the one that `images` has for its port.
-pub(crate) fn load(files: &[PathBuf], images: &BTreeMap<u16, String>) -> Result<Option<(ManifestSet, Vec<Untested>)>, ManifestError> {
+pub(crate) fn load(
+    files: &[PathBuf],
+    images: &BTreeMap<u16, String>,
+    trust: &Trust,
+) -> Result<Option<(ManifestSet, Vec<Untested>)>, ManifestError> {
     let Some(first) = files.first() else { return Ok(None) };
     let folder = files::normal(first.parent().unwrap_or(Path::new("")));
-    let Resolved { mut project, mut remarks, .. } = resolve(files, &folder)?;
+    let Resolved { mut project, mut remarks, .. } = resolve(files, &folder, trust)?;
     if !project.model["services"].is_object() && project.unread.is_empty() {
         return Ok(None);
     }
@@ -144,6 +148,20 @@ fn annotate(object: &mut Object, key: &str, value: String) {
 }
 
 impl Project {
+    fn new(trust: &Trust) -> Self {
+        Self {
+            trust: trust.clone(),
+            model: Value::Null,
+            written: Written::default(),
+            folder: PathBuf::new(),
+            is_named: false,
+            env_files: Vec::new(),
+            unset: BTreeMap::new(),
+            incomplete: BTreeMap::new(),
+            unread: Vec::new(),
+        }
+    }
+
     /// A path of the model, as it is from the current folder.
     fn path(&self, path: &str) -> PathBuf {
         Some(files::normal(&self.folder.join(path))).filter(|path| !path.as_os_str().is_empty()).unwrap_or_else(|| ".".into())
@@ -222,7 +240,7 @@ impl Project {
     /// Changes with all that a service which cannot run is made from.
     fn fingerprint(&self, service: &Value) -> String {
         let volumes: Vec<String> = storage::named_volumes(service).map(|key| self.volume(&key)).collect();
-        format!("{service}{volumes:?}{:?}", self.redis_build(service).map(|build| build.digest()))
+        format!("{service}{volumes:?}{:?}", self.redis_build(service).map(|build| build.digest(&self.trust)))
     }
 
     fn add_services(&self, set: &mut ManifestSet, untested: &mut Vec<Untested>) {
@@ -262,9 +280,9 @@ impl Project {
             self.check(&name, &self.model["services"][&name])?;
             self.note_unset(object, &name);
             if let Some(build) = self.redis_build(&self.model["services"][&name]) {
-                annotate(object, BUILD, build.digest());
+                annotate(object, BUILD, build.digest(&self.trust));
             }
-            let env_files = self.env_files.iter().filter(|file| file.is_file() && trust::admits_path(file));
+            let env_files = self.env_files.iter().filter(|file| file.is_file() && self.trust.admits_path(file));
             object.places.extend(env_files.zip(0..).map(|(file, index)| (format!("{ENV_FILES}{index}"), Place::of_file(file))));
             if let Some((place, reason)) = self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles)) {
                 object.set_obstacle(place, reason);
@@ -306,7 +324,7 @@ impl Project {
             let reason = format!(
                 "its config file {shown} is missing, so Docker would mount a folder at {target}; create the file, or correct the path"
             );
-            (trust::admits_path(&path) && !path.is_file()).then(|| (self.place(name, "volumes", target), reason))
+            (self.trust.admits_path(&path) && !path.is_file()).then(|| (self.place(name, "volumes", target), reason))
         })
     }
 

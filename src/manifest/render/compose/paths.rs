@@ -7,10 +7,11 @@ use super::{
     written::File,
 };
 use crate::{
-    base::{products::mentions_redis, trust},
+    base::{products::mentions_redis, trust::Trust},
     manifest::{
         object::{
             files,
+            guard::Guard,
             json::{list, map, text},
         },
         redis::concern::{is_compose, is_redis_service},
@@ -90,25 +91,27 @@ pub(in crate::manifest) fn only_changes(file: &Path, base: &Path) -> bool {
 }
 
 /// The files that `COMPOSE_FILE` in the `.env` beside a file names, if they all exist.
-pub(in crate::manifest) fn chosen_by_env(file: &Path) -> Option<Vec<PathBuf>> {
+pub(in crate::manifest) fn chosen_by_env(file: &Path, trust: &Trust) -> Option<Vec<PathBuf>> {
     // Loading the project reports a file that is refused.
-    let variables = Environment::default().of_project(&[file.with_file_name(".env")], &Variables::new(), None).ok()?;
+    let variables = Environment::new(Guard::default(), trust).of_project(&[file.with_file_name(".env")], &Variables::new(), None).ok()?;
     let separator = variables.get("COMPOSE_PATH_SEPARATOR").map_or(":", String::as_str);
     let chosen: Vec<PathBuf> = variables.get("COMPOSE_FILE")?.split(separator).map(|name| file.with_file_name("").join(name)).collect();
-    chosen.iter().all(|file| file.is_file() && trust::is_inside(file)).then_some(chosen)
+    chosen.iter().all(|file| file.is_file() && trust.is_inside(file)).then_some(chosen)
 }
 
 /// Whether a service has a Redis image that the Compose files need not name: by a variable, or by its Dockerfile.
-pub(in crate::manifest) fn has_redis_image(paths: &[PathBuf]) -> bool {
-    let Some(Ok(Resolved { project, .. })) = paths.first().map(|first| resolve(paths, &first.with_file_name(""))) else { return false };
+pub(in crate::manifest) fn has_redis_image(paths: &[PathBuf], trust: &Trust) -> bool {
+    let Some(Ok(Resolved { project, .. })) = paths.first().map(|first| resolve(paths, &first.with_file_name(""), trust)) else {
+        return false;
+    };
     map(&project.model, "/services")
         .values()
         .any(|service| mentions_redis(text(service, "/image")) || project.redis_build(service).is_some())
 }
 
 /// The paths that the services of a file mount, except those that hold the project itself.
-pub(in crate::manifest) fn mounted_folders(file: &Path) -> Vec<PathBuf> {
-    let Ok(Resolved { project, .. }) = resolve(&[file.to_owned()], &file.with_file_name("")) else { return Vec::new() };
+pub(in crate::manifest) fn mounted_folders(file: &Path, trust: &Trust) -> Vec<PathBuf> {
+    let Ok(Resolved { project, .. }) = resolve(&[file.to_owned()], &file.with_file_name(""), trust) else { return Vec::new() };
     let mounts = map(&project.model, "/services").values().flat_map(|service| list(service, "/volumes"));
     let paths =
         mounts.map(|mount| text(mount, "/source")).filter(|path| path.starts_with('.')).map(|path| files::normal(&project.path(path)));
@@ -116,10 +119,10 @@ pub(in crate::manifest) fn mounted_folders(file: &Path) -> Vec<PathBuf> {
 }
 
 /// The Compose files that a project includes or extends, and all other files that its Redis is made from.
-pub(in crate::manifest) fn sources(paths: &[PathBuf]) -> BTreeSet<PathBuf> {
+pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet<PathBuf> {
     let folder = paths.first().map(|first| first.with_file_name("")).unwrap_or_default();
     let mut all: BTreeSet<PathBuf> = paths.iter().cloned().collect();
-    let Ok(Resolved { project, files: read, .. }) = resolve(paths, &folder) else { return all };
+    let Ok(Resolved { project, files: read, .. }) = resolve(paths, &folder, trust) else { return all };
     all.extend(read);
     all.extend(map(&project.model, "/services").values().filter_map(|service| project.redis_build(service)).flat_map(|build| build.files));
     let services = map(&project.model, "/services")

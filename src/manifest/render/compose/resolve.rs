@@ -14,7 +14,7 @@ use super::{
     written::File,
 };
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -64,7 +64,6 @@ struct Bases<'p> {
     by_file: HashMap<PathBuf, Rc<Document>>,
 }
 
-#[derive(Default)]
 struct Resolver {
     project: Project,
     environment: Environment,
@@ -77,20 +76,20 @@ struct Resolver {
 }
 
 /// Resolves files as `-f A -f B` does.
-pub(super) fn resolve(paths: &[PathBuf], folder: &Path) -> Result<Resolved, ManifestError> {
+pub(super) fn resolve(paths: &[PathBuf], folder: &Path, trust: &Trust) -> Result<Resolved, ManifestError> {
     // The first reading finds the unset variables, because a stand-in depends on every use of its variable.
-    let mut resolver = Resolver::default().read(paths, folder)?;
+    let mut resolver = Resolver::new(trust).read(paths, folder)?;
     let (mut unset, mut remarks, mut files) = (std::mem::take(&mut resolver.project.unset), Remarks::new(), BTreeSet::new());
     if let Some(first) = unset.keys().next() {
         let sample = resolver.samples()?;
         let stand_ins = unset.iter().map(|(name, usages)| (name.clone(), unset::stand_in(name, usages, sample.get(name)))).collect();
-        let remedy = if trust::is_confined() { "pass them with --env" } else { "set them in the environment or in .env" };
+        let remedy = if trust.is_confined() { "pass them with --env" } else { "set them in the environment or in .env" };
         let names = unset.keys().cloned().collect::<Vec<_>>().join(", ");
         remarks
             .push((resolver.project.written.place_of_variable(first), format!("stand-ins replace the unset variables {names}; {remedy}")));
         unset.retain(|name, _| sample.get(name).is_none_or(String::is_empty));
         files = resolver.environment.files;
-        resolver = Resolver { stand_ins, parsed: resolver.parsed, ..Resolver::default() }.read(paths, folder)?;
+        resolver = Resolver { stand_ins, parsed: resolver.parsed, ..Resolver::new(trust) }.read(paths, folder)?;
         unset.append(&mut resolver.project.unset);
     }
     resolver.read_env_files()?;
@@ -116,8 +115,21 @@ fn copy(value: &Value, place: &Place, guard: &Guard) -> Result<Value, ManifestEr
 }
 
 impl Resolver {
+    fn new(trust: &Trust) -> Self {
+        let guard = Guard::default();
+        Self {
+            project: Project::new(trust),
+            environment: Environment::new(guard.clone(), trust),
+            variables: Variables::new(),
+            stand_ins: Variables::new(),
+            parsed: HashMap::new(),
+            included: HashMap::new(),
+            guard,
+        }
+    }
+
     fn read(mut self, paths: &[PathBuf], folder: &Path) -> Result<Self, ManifestError> {
-        (self.project.folder, self.environment) = (folder.to_owned(), Environment::new(self.guard.clone()));
+        folder.clone_into(&mut self.project.folder);
         let written = paths.iter().map(|path| self.parse(path)).collect::<Result<Vec<_>, _>>()?;
         self.project.env_files.push(folder.join(".env"));
         self.variables = self.environment.of_project(&self.project.env_files, &Variables::new(), None)?;
@@ -136,7 +148,7 @@ impl Resolver {
     fn parse(&mut self, path: &Path) -> Result<Arc<File>, ManifestError> {
         let file = self.parsed.remove(path).map_or_else(|| File::read(path).map(Arc::new), Ok)?;
         if self.guard.is_first_visit(("parsed", path)) {
-            trust::note_compose_variables(&file.text);
+            self.project.trust.note_compose_variables(&file.text);
             self.environment.read_process();
             self.project.written.files.push(Arc::clone(&file));
         }
@@ -224,7 +236,7 @@ impl Resolver {
             return Ok(Err(format!("the remote file {name} is not downloaded: give the output of `docker compose config` instead")));
         }
         let file = self.project.path(reference);
-        admit(&file, place)?;
+        admit(&file, place, &self.project.trust)?;
         Ok(if file.is_file() { Ok(file) } else { Err(format!("{} is not there: add it or correct the path", file.display())) })
     }
 
@@ -320,7 +332,11 @@ impl Resolver {
     fn admit_mounted_files(&self) -> Result<(), ManifestError> {
         for kind in ["/configs", "/secrets"] {
             for (name, entry) in map(&self.project.model, kind) {
-                admit(&self.project.path(text(entry, "/file")), &self.project.written.place(&format!("{kind}/{name}/file"), ""))?;
+                admit(
+                    &self.project.path(text(entry, "/file")),
+                    &self.project.written.place(&format!("{kind}/{name}/file"), ""),
+                    &self.project.trust,
+                )?;
             }
         }
         Ok(())

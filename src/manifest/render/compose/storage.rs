@@ -5,17 +5,14 @@ use super::{
     names::allowed,
     service::{POD, Pod, append},
 };
-use crate::{
-    base::trust,
-    manifest::{
-        ManifestError, ManifestSet, Object, Place, Roles,
-        object::{
-            files,
-            json::{list, map, text},
-            pointer,
-        },
-        redis::roles::{Redis, Volume},
+use crate::manifest::{
+    ManifestError, ManifestSet, Object, Place, Roles,
+    object::{
+        files,
+        json::{list, map, text},
+        pointer,
     },
+    redis::roles::{Redis, Volume},
 };
 use serde_json::{Value, json};
 use std::{
@@ -218,9 +215,11 @@ impl Pod<'_> {
                     let path = self.project.path(&path);
                     // The name must be the same in every copy of the project.
                     let name = format!("folder-{}", path.strip_prefix(&self.project.folder).unwrap_or(&path).display());
-                    if !trust::admits_path(&path) {
-                        self.remarks
-                            .push((place.clone(), format!("{}; an empty volume is mounted at {target}", trust::outside_message(&path))));
+                    if !self.project.trust.admits_path(&path) {
+                        self.remarks.push((
+                            place.clone(),
+                            format!("{}; an empty volume is mounted at {target}", self.project.trust.refuse_path(&path)),
+                        ));
                         self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);
                     } else if is_for_data(&path).is_ok_and(|is_for_data| is_for_data || path.is_dir() && content(&path).is_err()) {
                         self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);

@@ -2,7 +2,7 @@
 
 use super::{Build, RENDERED_CHARTS};
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         ManifestSet,
         object::{files, json::list, pointer},
@@ -27,11 +27,11 @@ pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
 pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap<PathBuf, ManifestSet>) -> io::Result<PathBuf> {
     let (copy, all) = (Mirror(root), Kustomization::read_all_from(target, build.edited.as_ref()).map_err(io::Error::other)?);
     for kustomization in &all {
-        named_files(kustomization)?.iter().try_for_each(|file| copy.write(file, fs::read(file)?))?;
+        named_files(kustomization, &build.trust)?.iter().try_for_each(|file| copy.write(file, fs::read(file)?))?;
     }
     for Kustomization { folder, mut object } in all {
         if build.is_unrestricted {
-            copy.take_in(&mut object.json, &folder)?;
+            copy.take_in(&mut object.json, &folder, &build.trust)?;
         }
         if let Some(set) = charts.get(&folder) {
             object.json.as_object_mut().into_iter().for_each(|fields| fields.retain(|field, _| !field.starts_with("helm")));
@@ -51,7 +51,7 @@ fn append(kustomization: &mut Value, at: &str, entry: &str) {
     pointer::set(kustomization, at, entries);
 }
 
-fn named_files(kustomization: &Kustomization) -> io::Result<Vec<PathBuf>> {
+fn named_files(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec<PathBuf>> {
     let Kustomization { folder, object } = kustomization;
     let mut paths = kustomization.references();
     for way in PLUGINS.iter().flat_map(|at| list(&object.json, at)).filter_map(Value::as_str) {
@@ -60,7 +60,7 @@ fn named_files(kustomization: &Kustomization) -> io::Result<Vec<PathBuf>> {
     }
     // Kustomize reads no other file without `take_in`, and any word may happen to be a path.
     let is_read = |path: &PathBuf| {
-        if path.starts_with(folder) { trust::admits_path(path) } else { files::is_manifest_name(path) && trust::is_inside(path) }
+        if path.starts_with(folder) { trust.admits_path(path) } else { files::is_manifest_name(path) && trust.is_inside(path) }
     };
     Ok(paths.into_iter().filter(|path| path.is_file() && is_read(path)).collect())
 }
@@ -79,16 +79,16 @@ impl Mirror<'_> {
     }
 
     /// Moves the files that a kustomization names outside its folder into it. Kustomize keeps its restriction, so it reads nothing else.
-    fn take_in(&self, value: &mut Value, folder: &Path) -> io::Result<()> {
+    fn take_in(&self, value: &mut Value, folder: &Path, trust: &Trust) -> io::Result<()> {
         match value {
-            Value::Array(items) => items.iter_mut().try_for_each(|item| self.take_in(item, folder)),
+            Value::Array(items) => items.iter_mut().try_for_each(|item| self.take_in(item, folder, trust)),
             Value::Object(fields) => {
-                fields.iter_mut().filter(|(key, _)| *key != "literals").try_for_each(|(_, field)| self.take_in(field, folder))
+                fields.iter_mut().filter(|(key, _)| *key != "literals").try_for_each(|(_, field)| self.take_in(field, folder, trust))
             }
             Value::String(word) => {
                 let (key, way) = word.split_at(word.find('=').map_or(0, |sign| sign + 1));
                 let (file, inside) = (folder.join(way), way.replace("..", PARENT));
-                if way.contains("../") && file.is_file() && trust::admits_path(&file) {
+                if way.contains("../") && file.is_file() && trust.admits_path(&file) {
                     self.write(&folder.join(&inside), fs::read(file)?)?;
                     *word = format!("{key}{inside}");
                 }

@@ -11,9 +11,12 @@ use super::{
     program::Output,
     quoted::Quoted,
 };
-use crate::manifest::{
-    ManifestError, ManifestSet, Place,
-    object::{files, git, json::list},
+use crate::{
+    base::trust::Trust,
+    manifest::{
+        ManifestError, ManifestSet, Place,
+        object::{files, git, json::list},
+    },
 };
 use serde_json::json;
 use std::{
@@ -34,11 +37,12 @@ pub(in crate::manifest) struct Build {
     pub(in crate::manifest) edited: Option<Kustomization>,
     /// As with Flux, a kustomization may read files outside its folder.
     pub(in crate::manifest) is_unrestricted: bool,
+    pub(in crate::manifest) trust: Trust,
 }
 
 impl Build {
-    pub(in crate::manifest) fn of(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), edited: None, is_unrestricted: false }
+    pub(in crate::manifest) fn of(folder: &Path, trust: &Trust) -> Self {
+        Self { folder: folder.to_owned(), edited: None, is_unrestricted: false, trust: trust.clone() }
     }
 
     pub(in crate::manifest) fn kustomizations(&self) -> Result<Vec<Kustomization>, ManifestError> {
@@ -91,7 +95,7 @@ pub(in crate::manifest) async fn render(
     let needs_copy = !charts.is_empty() || build.edited.is_some() || build.is_unrestricted && all.iter().any(copy::reads_outside);
     let copy = needs_copy.then(|| copy::write(&wrapper.folder.join("copy"), &target, build, charts)).transpose();
     let copy = copy.map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
-    match (program.build(copy.as_ref().unwrap_or(&wrapper.folder), &all).await?, copy) {
+    match (program.build(copy.as_ref().unwrap_or(&wrapper.folder), &all, &build.trust).await?, copy) {
         (Ok(output), Some(_)) => Ok((output, target)),
         (Ok(output), None) => Ok((output, wrapper.folder.clone())),
         (Err(words), Some(_)) => {
@@ -101,7 +105,7 @@ pub(in crate::manifest) async fn render(
         }
         // Once more without the wrapper: the words are then those that the user would get.
         (Err(words_of_wrapper), None) => {
-            let mut output = program.run(folder).await?.map_err(|words| refusal(folder, &words))?;
+            let mut output = program.run(folder, &build.trust).await?.map_err(|words| refusal(folder, &words))?;
             let words = Quoted::by_kustomize(folder).redacted(&words_of_wrapper);
             output.warnings.push(format!("kustomize does not tell where objects come from: {words}"));
             Ok((output, wrapper.folder.clone()))
@@ -139,9 +143,9 @@ impl Program {
     }
 
     /// Builds the wrapper of a kustomization, unless the host of its remote base is out of reach.
-    async fn build(&self, wrapper: &Path, all: &[Kustomization]) -> Result<Result<Output, String>, ManifestError> {
-        let Some((url, place)) = all.iter().find_map(Kustomization::remote_base) else { return self.run(wrapper).await };
-        match hosts::ask(url, async { self.run(wrapper).await.map_err(|error| error.to_string())? }).await {
+    async fn build(&self, wrapper: &Path, all: &[Kustomization], trust: &Trust) -> Result<Result<Output, String>, ManifestError> {
+        let Some((url, place)) = all.iter().find_map(Kustomization::remote_base) else { return self.run(wrapper, trust).await };
+        match hosts::ask(url, async { self.run(wrapper, trust).await.map_err(|error| error.to_string())? }).await {
             Ok(output) => Ok(Ok(output)),
             Err(Failure::Refused(words)) => Ok(Err(words)),
             Err(Failure::OutOfReach(reason)) => {
@@ -150,8 +154,8 @@ impl Program {
         }
     }
 
-    async fn run(&self, folder: &Path) -> Result<Result<Output, String>, ManifestError> {
-        program::run(&self.path, [self.argument.as_ref(), folder.as_os_str()]).await
+    async fn run(&self, folder: &Path, trust: &Trust) -> Result<Result<Output, String>, ManifestError> {
+        program::run(&self.path, [self.argument.as_ref(), folder.as_os_str()], trust).await
     }
 }
 

@@ -203,7 +203,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
             let lists = if part.contains("Component") { "resources: [a.yaml]\ncomponents: [../part]" } else { "resources: [./a.yaml, ../part]" };
             let root = tree(&format!("{lists}\n{top}"), &format!("resources: [a.yaml]\n{part}"), &others.join("\n---\n"));
             let folder = root.path().join("top");
-            prop_assert_eq!(read(&Build::of(&folder)).map(|set| set.hashes()), Some(built(&folder).hashes()));
+            prop_assert_eq!(read(&Build::of(&folder, &crate::base::trust::Trust::inherited())).map(|set| set.hashes()), Some(built(&folder).hashes()));
         }
     }
 
@@ -222,7 +222,10 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
         let part = format!("resources: [a.yaml]\npatches: [{{target: {target}, patch: \"{patch}\"}}]");
         let root = tree("", &part, &format!("{release}\n---\n{}", OTHERS[1]));
         let folder = root.path().join("part");
-        assert_eq!(read(&Build::of(&folder)).map(|set| set.hashes()), is_applied.then(|| built(&folder).hashes()));
+        assert_eq!(
+            read(&Build::of(&folder, &crate::base::trust::Trust::inherited())).map(|set| set.hashes()),
+            is_applied.then(|| built(&folder).hashes())
+        );
     }
 
     #[rstest]
@@ -243,6 +246,6 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
     #[case::a_binding("../part]\nnamespace: a", "{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: a}}")]
     fn anything_else_is_left_to_kustomize(#[case] rest: &str, #[case] other: &str) {
         let root = tree(&format!("resources: [a.yaml, {rest}"), "resources: [a.yaml]", other);
-        assert!(read(&Build::of(&root.path().join("top"))).is_none());
+        assert!(read(&Build::of(&root.path().join("top"), &crate::base::trust::Trust::inherited())).is_none());
     }
 }

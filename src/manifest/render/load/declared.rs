@@ -26,7 +26,7 @@ type Loaded = Result<(ManifestSet, Releases), ManifestError>;
 
 impl Loader {
     fn nested(&self, guard: Guard) -> Self {
-        Self { guard, is_selected: true, above: Arc::clone(&self.above), ..Self::default() }
+        Self { guard, is_selected: true, above: Arc::clone(&self.above), ..Self::new(&self.options) }
     }
 
     fn read_folder(mut self, folder: &Folder) -> BoxFuture<'_, Loaded> {
@@ -44,10 +44,10 @@ impl Loader {
 
     /// The declarations of a set. A folder with a source of variables is built first, because an overlay may change that source.
     pub(super) async fn declarations(&mut self, objects: &[Object], helmfiles: &[PathBuf]) -> Vec<Declared> {
-        let all = declared_below(&self.above, objects, helmfiles);
+        let all = declared_below(&self.above, objects, helmfiles, &self.options);
         let folders: Vec<&Folder> = all.iter().filter_map(Declared::folder).filter(|folder| folder.tool == Tool::Flux).collect();
         let [first, _, ..] = folders[..] else { return all };
-        let (files, mut supplied) = (files_with_variables(&first.overlay.0.place.file), Vec::new());
+        let (files, mut supplied) = (files_with_variables(&first.overlay.0.place.file, &self.options.trust), Vec::new());
         let mut read = BTreeSet::new();
         for folder in folders {
             let own = if files.is_empty() { BTreeSet::new() } else { folder.files() };
@@ -64,7 +64,7 @@ impl Loader {
         self.releases.referred.extend(read);
         let hashes: Vec<String> = supplied.iter().map(Object::hash).collect();
         self.above = self.above.iter().cloned().chain(supplied).collect();
-        let mut all = declared_below(&self.above, objects, helmfiles);
+        let mut all = declared_below(&self.above, objects, helmfiles, &self.options);
         for declared in &mut all {
             if let Ok(Installs::Manifests(folder)) = &mut declared.installs {
                 folder.variables.supplied.clone_from(&hashes);
@@ -90,10 +90,11 @@ impl Loader {
         let mut used: BTreeSet<PathBuf> = of_charts.flat_map(Declared::paths).collect();
         self.releases.used.extend(used.iter().cloned());
         used.retain(|path| path.is_dir());
-        let mut open: Vec<&Declared> = declared.iter().filter(|declared| declared.is_selected(self.is_selected)).collect();
+        let mut open: Vec<&Declared> =
+            declared.iter().filter(|declared| declared.is_selected(self.is_selected, &self.options.charts)).collect();
         let mut installed = self.follow_folders(&mut open, &set.objects, &mut used).await?;
         let known = self.releases.count();
-        self.releases.install_declared(&open, &set.objects, &mut installed).await;
+        self.releases.install_declared(&open, &set.objects, &mut installed, &self.options).await;
         self.follow_charts(known, &mut installed).await?;
         let own_files: BTreeSet<&Path> = declared.iter().map(|declared| declared.place.file.as_path()).collect();
         let is_used = |file: &Path| file.ancestors().any(|above| used.contains(above));
@@ -190,7 +191,7 @@ impl Loader {
     ) -> BoxFuture<'s, Result<(), ManifestError>> {
         Box::pin(async move {
             for objects in self.releases.rendered_after(known, |object| may_declare(object.api_version())) {
-                let mut all = declared(&objects, &[]);
+                let mut all = declared(&objects, &[], &self.options);
                 // A chart may render the Application that installs it.
                 all.retain(|declared| self.guard.is_first_visit((declared.subject(), declared.fingerprint(&[]))));
                 let Some(first) = all.first() else { continue };

@@ -12,13 +12,16 @@ use super::{
     release::{Declared, Folder, Release, Tool, chart_of_values, helmfiles_in, is_helmfile, of_kustomization},
     sources::declared,
 };
-use crate::manifest::{
-    ChartOptions, Index, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
-    object::{
-        files,
-        guard::{Guard, real},
+use crate::{
+    base::trust::Trust,
+    manifest::{
+        Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
+        object::{
+            files,
+            guard::{Guard, real},
+        },
+        redis::{concern::has_redis_below, untested},
     },
-    redis::{concern::has_redis_below, untested},
 };
 use std::{
     collections::BTreeMap,
@@ -49,28 +52,37 @@ impl ManifestSet {
     /// # Errors
     /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`] distinguishes the set's mistakes from the caller's.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
-        Self::load_without_roles(path).await.map(|(set, _)| set)
+        Self::load_with(path, &LoadOptions::of_library()).await
+    }
+
+    /// The same with the options of a run.
+    pub(crate) async fn load_with(path: &Path, options: &LoadOptions) -> Result<Self, ManifestError> {
+        Self::load_without_roles(path, options).await.map(|(set, _)| set)
     }
 
     /// The same, with what became of its Helm releases.
-    pub(crate) async fn load_with_releases(path: &Path) -> Result<(Self, Releases), ManifestError> {
-        let (set, mut releases) = Self::load_without_roles(path).await?;
+    pub(crate) async fn load_with_releases(path: &Path, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
+        let (set, mut releases) = Self::load_without_roles(path, options).await?;
         let index = Index::of(&set);
         releases.untested.extend(untested::unknown_servers(&index, &Roles::of_index(&index)));
         Ok((set, releases))
     }
 
     /// The same without [`untested::unknown_servers`], for a caller that reads the roles anyway.
-    pub(crate) async fn load_without_roles(path: &Path) -> Result<(Self, Releases), ManifestError> {
+    pub(crate) async fn load_without_roles(path: &Path, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
         let given = path.to_owned();
         if compose::is_compose_file(path) {
-            return blocking(path, move || Self::of_compose(&compose::files_of(&given), String::new())).await;
+            let trust = options.trust.clone();
+            return blocking(path, move || Self::of_compose(&compose::files_of(&given), String::new(), &trust)).await;
         }
-        let mut loader = Loader::default();
-        let set = match Release::named(path) {
+        let mut loader = Loader::new(options);
+        let set = match Release::named(path, &options.charts) {
             Some(release) => {
-                let mut set =
-                    loader.releases.install(&release).await.map_err(|words| ManifestError::Release { place: release.place(), words })?;
+                let mut set = loader
+                    .releases
+                    .install(&release, options)
+                    .await
+                    .map_err(|words| ManifestError::Release { place: release.place(), words })?;
                 loader.follow_charts(0, &mut set).await?;
                 set
             }
@@ -80,25 +92,25 @@ impl ManifestSet {
     }
 
     /// Loads a part of a path.
-    pub(in crate::manifest) async fn load_plan(path: &Path, plan: Plan) -> Result<(Self, Releases), ManifestError> {
-        let mut loader = Loader::default();
+    pub(in crate::manifest) async fn load_plan(path: &Path, plan: Plan, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
+        let mut loader = Loader::new(options);
         let set = loader.read(path, plan, None).await?;
         loader.finish(path, set).await
     }
 
     /// Loads Compose files as `-f A -f B` does. `why` says what was skipped, if they have no services.
-    pub(in crate::manifest) fn of_compose(files: &[PathBuf], why: String) -> Result<(Self, Releases), ManifestError> {
+    pub(in crate::manifest) fn of_compose(files: &[PathBuf], why: String, trust: &Trust) -> Result<(Self, Releases), ManifestError> {
         let empty = || ManifestError::Empty { path: files.last().cloned().unwrap_or_default(), why };
         let (set, untested) =
-            compose::load(&files.iter().map(|file| files::normal(file)).collect::<Vec<_>>(), &BTreeMap::new())?.ok_or_else(empty)?;
+            compose::load(&files.iter().map(|file| files::normal(file)).collect::<Vec<_>>(), &BTreeMap::new(), trust)?.ok_or_else(empty)?;
         let mut releases = Releases::default();
         releases.untested = untested;
         Ok((set, releases))
     }
 }
 
-#[derive(Default)]
 struct Loader {
+    options: LoadOptions,
     releases: Releases,
     /// Why the first chart that was left out cannot be rendered.
     refused: Option<ManifestError>,
@@ -110,6 +122,17 @@ struct Loader {
 }
 
 impl Loader {
+    fn new(options: &LoadOptions) -> Self {
+        Self {
+            options: options.clone(),
+            releases: Releases::default(),
+            refused: None,
+            guard: Guard::default(),
+            is_selected: false,
+            above: Arc::default(),
+        }
+    }
+
     async fn finish(mut self, path: &Path, mut set: ManifestSet) -> Result<(ManifestSet, Releases), ManifestError> {
         self.follow_skipped(&mut set).await;
         self.releases.untested.extend(untested::of_operators(&set));
@@ -124,7 +147,7 @@ impl Loader {
         let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
         match compose::files_of(path) {
             files if files.is_empty() => Err(ManifestError::Empty { path: path.to_owned(), why }),
-            files => ManifestSet::of_compose(&files, why),
+            files => ManifestSet::of_compose(&files, why, &self.options.trust),
         }
     }
 
@@ -160,7 +183,9 @@ impl Loader {
 
     /// The objects of a plan's kustomizations, and those of its plain files.
     async fn build(&mut self, path: &Path, plan: Plan, folder: Option<&Folder>) -> Result<(ManifestSet, ManifestSet), ManifestError> {
-        let build = |path: &Path| Build { is_unrestricted: folder.is_some_and(|folder| folder.tool == Tool::Flux), ..Build::of(path) };
+        let trust = self.options.trust.clone();
+        let build =
+            |path: &Path| Build { is_unrestricted: folder.is_some_and(|folder| folder.tool == Tool::Flux), ..Build::of(path, &trust) };
         if let Some(edited) = folder.map(|folder| folder.edited(&plan)).transpose()?.flatten() {
             return Ok((self.kustomize(path, Build { edited: Some(edited), ..build(path) }).await?, ManifestSet::default()));
         }
@@ -168,7 +193,7 @@ impl Loader {
         let (plain, mut built) = (blocking(path, move || read_files(&given, &plain, parsed)).await?, ManifestSet::default());
         if folder.is_none() && !kustomizations.is_empty() {
             // A kustomization that a file beside it declares is built as that says.
-            for applied in declared(&plain.objects, &[]).iter().filter_map(Declared::folder) {
+            for applied in declared(&plain.objects, &[], &self.options).iter().filter_map(Declared::folder) {
                 let of_it = applied.plan()?.kustomizations;
                 kustomizations.retain(|own| !of_it.iter().any(|other| real(other) == real(own)) || !applied.differs_from_files());
             }
@@ -181,11 +206,11 @@ impl Loader {
 
     /// The objects of a chart that no file declares. One that cannot be rendered does not stand in the way of other manifests.
     async fn chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
-        let release = Release::of_folder(chart);
-        let words = match self.releases.install(&release).await {
+        let release = Release::of_folder(chart, &self.options.charts);
+        let words = match self.releases.install(&release, &self.options).await {
             Ok(mut set) => {
                 let unused: Vec<_> = files::walk(chart)?.files.into_iter().filter(|file| chart_of_values(file) == Some(chart)).collect();
-                if let Some(file) = unused.first().filter(|_| !ChartOptions::has_values()) {
+                if let Some(file) = unused.first().filter(|_| self.options.charts.values.is_empty()) {
                     set.remark(Place::of_file(files::normal(file)), "the chart ran with its default values; name this file to test it");
                 }
                 return Ok(set);
@@ -208,14 +233,14 @@ impl Loader {
     async fn kustomize(&mut self, given: &Path, build: Build) -> Result<ManifestSet, ManifestError> {
         let (mut charts, mut remarks, mut failed) = (BTreeMap::new(), Vec::new(), None);
         let folder = &build.folder;
-        Kustomization::check_references(folder, build.edited.as_ref())?;
+        Kustomization::check_references(folder, build.edited.as_ref(), &build.trust)?;
         if let Some(set) = listing::read(&build) {
             return Ok(set);
         }
         for kustomization in build.kustomizations()?.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some()) {
-            let (declared, known) = (of_kustomization(kustomization), self.releases.untested.len());
+            let (declared, known) = (of_kustomization(kustomization, &build.trust), self.releases.untested.len());
             let mut set = ManifestSet::default();
-            self.releases.install_declared(&declared.iter().collect::<Vec<_>>(), &[], &mut set).await;
+            self.releases.install_declared(&declared.iter().collect::<Vec<_>>(), &[], &mut set, &self.options).await;
             let untested = self.releases.untested.get(known).map(|untested| (untested.place.clone(), untested.reason.clone()));
             let left_out = set.remarks.iter().find(|(place, _)| place.file == kustomization.object.place.file).cloned();
             failed = failed.or(untested).or(left_out);

@@ -5,20 +5,23 @@ use super::{
     values::{self, RENDER_IT, Set, Values},
     variables::Variables,
 };
-use crate::manifest::{
-    Object,
-    object::{
-        files,
-        json::{has, list, text},
-        pointer,
+use crate::{
+    base::trust::Trust,
+    manifest::{
+        Object,
+        object::{
+            files,
+            json::{has, list, text},
+            pointer,
+        },
+        render::{kustomization::Kustomization, overlay::Overlay},
     },
-    render::{kustomization::Kustomization, overlay::Overlay},
 };
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 /// One release for each source that installs something.
-pub(super) fn read(application: &Object) -> Vec<Declared> {
+pub(super) fn read(application: &Object, trust: &Trust) -> Vec<Declared> {
     let mut sources: Vec<(String, &Value)> = application.items_at("/spec/sources").collect();
     if sources.is_empty() {
         sources.extend(application.at("/spec/source").map(|source| ("/spec/source".to_owned(), source)));
@@ -26,9 +29,9 @@ pub(super) fn read(application: &Object) -> Vec<Declared> {
     sources.retain(|(_, source)| has(source, "/chart") || has(source, "/path"));
     let declared = |(at, source): (String, &Value)| {
         let (mut merged, files) = (application.clone(), override_files(application, source));
-        let installs = files.iter().try_for_each(|file| merge_override(&mut merged, &at, file));
-        let installs = installs.and_then(|()| self::installs(&merged, &at, merged.at(&at).unwrap_or(source)));
-        let mut declared = Declared::new(application.kind(), application.name(), &merged, &at, installs);
+        let installs = files.iter().try_for_each(|file| merge_override(&mut merged, &at, file, trust));
+        let installs = installs.and_then(|()| self::installs(&merged, &at, merged.at(&at).unwrap_or(source), trust));
+        let mut declared = Declared::new(application.kind(), application.name(), &merged, &at, installs, trust);
         declared.referred.extend(files);
         declared
     };
@@ -42,15 +45,22 @@ fn override_files(application: &Object, source: &Value) -> Vec<PathBuf> {
     names.iter().filter_map(|name| Some(folder.as_ref()?.join(name))).filter(|file| file.is_file()).collect()
 }
 
-fn merge_override(application: &mut Object, at: &str, file: &Path) -> Result<(), String> {
-    let options = values::read(&values::admitted(file.to_owned())?)?;
+fn merge_override(application: &mut Object, at: &str, file: &Path, trust: &Trust) -> Result<(), String> {
+    let options = values::read(&values::admitted(file.to_owned(), trust)?)?;
     for field in ["/helm", "/kustomize", "/directory", "/plugin"] {
         application.merge_field(&format!("{at}{field}"), &options, field);
     }
     Ok(())
 }
 
-fn folder(application: &Object, at: &str, source: &Value, path: PathBuf, namespace: Option<String>) -> Result<Folder, String> {
+fn folder(
+    application: &Object,
+    at: &str,
+    source: &Value,
+    path: PathBuf,
+    namespace: Option<String>,
+    trust: &Trust,
+) -> Result<Folder, String> {
     let fields =
         ["patches", "components", "images", "replicas", "namespace", "namePrefix", "nameSuffix", "commonLabels", "commonAnnotations"];
     let (options, mut overlay) = (&source["kustomize"], Overlay::of(application, &format!("{at}/kustomize"), &fields));
@@ -67,7 +77,14 @@ fn folder(application: &Object, at: &str, source: &Value, path: PathBuf, namespa
     {
         overlay.0.json["labels"] = json!([{"pairs": pairs, "includeTemplates": options["labelIncludeTemplates"] == true}]);
     }
-    let mut folder = Folder { path, namespace, tool: Tool::ArgoCd(source["directory"].clone()), overlay, variables: Variables::default() };
+    let mut folder = Folder {
+        path,
+        namespace,
+        tool: Tool::ArgoCd(source["directory"].clone()),
+        overlay,
+        variables: Variables::default(),
+        trust: trust.clone(),
+    };
     if options["ignoreMissingComponents"] == true {
         folder.drop_missing_components();
     }
@@ -93,9 +110,9 @@ pub(super) fn means_another_root(source: &Value, folder: &Path) -> bool {
     is_root && (lacks_kustomization() || has(source, "/helm") && !folder.join("Chart.yaml").is_file())
 }
 
-fn in_tree(application: &Object, name: &str) -> Result<PathBuf, String> {
+fn in_tree(application: &Object, name: &str, trust: &Trust) -> Result<PathBuf, String> {
     let path = repository::path(&application.place.file, name);
-    values::admitted(path.ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?)
+    values::admitted(path.ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?, trust)
 }
 
 /// Refuses the source that `$reference` names, unless it can be this tree.
@@ -110,7 +127,7 @@ fn check_reference(application: &Object, reference: &str, source: &Value) -> Res
     repository::check_revision(text(referred, "/targetRevision"))
 }
 
-fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, String> {
+fn installs(application: &Object, at: &str, source: &Value, trust: &Trust) -> Result<Installs, String> {
     if let Some(field) = ["/plugin", "/helm/fileParameters"].into_iter().find(|field| has(source, field)) {
         return Err(format!("its field {} is not applied here; {RENDER_IT}", &field[1..]));
     }
@@ -122,9 +139,9 @@ fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, 
         None if url.starts_with("oci://") => Source::Remote(Remote::at(url, revision)),
         None => {
             repository::check_revision(revision)?;
-            let path = in_tree(application, text(source, "/path"))?;
+            let path = in_tree(application, text(source, "/path"), trust)?;
             if !path.join("Chart.yaml").is_file() || source["kustomize"].as_object().is_some_and(|options| !options.is_empty()) {
-                return folder(application, at, source, path, namespace).map(Installs::Manifests);
+                return folder(application, at, source, path, namespace, trust).map(Installs::Manifests);
             }
             Source::Local(path)
         }
@@ -137,10 +154,10 @@ fn installs(application: &Object, at: &str, source: &Value) -> Result<Installs, 
             }
             (Some((reference, name)), _) => {
                 check_reference(application, reference, source)?;
-                in_tree(application, name)
+                in_tree(application, name, trust)
             }
-            (None, Source::Local(_)) if name.starts_with('/') => in_tree(application, name),
-            (None, Source::Local(chart)) => values::admitted(chart.join(name)),
+            (None, Source::Local(_)) if name.starts_with('/') => in_tree(application, name, trust),
+            (None, Source::Local(chart)) => values::admitted(chart.join(name), trust),
             (None, Source::Remote(_)) => {
                 values.push(Values::OfChart(name.into()));
                 continue;

@@ -2,7 +2,7 @@
 
 use super::{Remote, Source, revision::Revision, values};
 use crate::manifest::{
-    Object, Place,
+    LoadOptions, Object, Place,
     object::{
         files,
         guard::{Cost, Guard, Refused, real},
@@ -103,8 +103,8 @@ fn read_folder(chart: &Path, guard: &Guard) -> io::Result<Files> {
 
 impl Chart {
     /// Reads a chart, and gets the dependencies that it does not hold.
-    pub(super) async fn load(source: &Source) -> Result<Self, String> {
-        let chart = Self::load_boxed(source, &Guard::default()).await?;
+    pub(super) async fn load(source: &Source, options: &LoadOptions) -> Result<Self, String> {
+        let chart = Self::load_boxed(source, &Guard::default(), options).await?;
         chart.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
         Ok(chart)
     }
@@ -115,14 +115,14 @@ impl Chart {
         self.named_subcharts().try_for_each(|(_, chart)| chart.check_aliases(&guard))
     }
 
-    fn load_boxed<'s>(source: &'s Source, above: &'s Guard) -> BoxFuture<'s, Result<Self, String>> {
-        Box::pin(Self::load_nested(source, above))
+    fn load_boxed<'s>(source: &'s Source, above: &'s Guard, options: &'s LoadOptions) -> BoxFuture<'s, Result<Self, String>> {
+        Box::pin(Self::load_nested(source, above, options))
     }
 
-    async fn load_nested(source: &Source, above: &Guard) -> Result<Self, String> {
+    async fn load_nested(source: &Source, above: &Guard, options: &LoadOptions) -> Result<Self, String> {
         let (path, shown) = match source {
             Source::Local(path) => (path.clone(), files::normal(path)),
-            Source::Remote(remote) => (remote.fetch().await?, remote.name.clone().into()),
+            Source::Remote(remote) => (remote.fetch(options).await?, remote.name.clone().into()),
         };
         let guard = &above.follow(real(&path)).map_err(|refused| refusal(&shown.join("Chart.yaml"), refused).to_string())?;
         let files = if path.is_file() {
@@ -139,7 +139,7 @@ impl Chart {
                 continue;
             }
             let source = if let Some(folder) = repository.strip_prefix("file://") {
-                Source::Local(values::admitted(files::normal(&path.join(folder)))?)
+                Source::Local(values::admitted(files::normal(&path.join(folder)), &options.trust)?)
             } else {
                 // A lock that is older than an exact version does not count.
                 let mut remote = Remote { version: text(dependency, "/version").into(), name: name.into(), ..Remote::default() };
@@ -148,7 +148,7 @@ impl Chart {
                 remote.repository = repository.trim_start_matches('@').trim_start_matches("alias:").into();
                 Source::Remote(remote)
             };
-            chart.subcharts.push(Self::load_boxed(&source, guard).await?);
+            chart.subcharts.push(Self::load_boxed(&source, guard, options).await?);
         }
         Ok(Self { path: Some(path), ..chart })
     }

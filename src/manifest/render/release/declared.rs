@@ -5,9 +5,9 @@ use super::{
     values::{RENDER_IT, Values},
 };
 use crate::{
-    base::products::mentions_redis,
+    base::{products::mentions_redis, trust::Trust},
     manifest::{
-        Object, Place,
+        LoadOptions, Object, Place,
         object::{files, json, meaning::meaning},
         redis::concern::below_redis,
         render::helm,
@@ -96,27 +96,40 @@ pub(in crate::manifest) fn declarations(
     above: &[Object],
     objects: &[Object],
     helmfiles: &[PathBuf],
-    leads_to_redis: fn(&Path) -> bool,
+    leads_to_redis: LeadsToRedis,
+    options: &LoadOptions,
 ) -> Vec<Declared> {
     let of_object = |object: &Object| match (object.group(), object.kind()) {
-        ("helm.toolkit.fluxcd.io", "HelmRelease") => vec![flux::read(object, objects)],
-        ("kustomize.toolkit.fluxcd.io", "Kustomization") => flux::read_kustomization(object, &[objects, above]).into_iter().collect(),
-        ("argoproj.io", "Application") => argo::read(object),
+        ("helm.toolkit.fluxcd.io", "HelmRelease") => vec![flux::read(object, objects, options)],
+        ("kustomize.toolkit.fluxcd.io", "Kustomization") => {
+            flux::read_kustomization(object, &[objects, above], options).into_iter().collect()
+        }
+        ("argoproj.io", "Application") => argo::read(object, &options.trust),
         ("argoproj.io", kind @ "ApplicationSet") | ("helm.cattle.io", kind @ "HelmChart") => {
-            vec![Declared::new(kind, object.name(), object, "/spec", Err(format!("this kind is not rendered here; {RENDER_IT}")))]
+            vec![Declared::new(
+                kind,
+                object.name(),
+                object,
+                "/spec",
+                Err(format!("this kind is not rendered here; {RENDER_IT}")),
+                &options.trust,
+            )]
         }
         _ => Vec::new(),
     };
-    let mut all: Vec<Declared> = objects.iter().flat_map(of_object).chain(helmfiles.iter().flat_map(|file| helmfile::read(file))).collect();
+    let mut all: Vec<Declared> =
+        objects.iter().flat_map(of_object).chain(helmfiles.iter().flat_map(|file| helmfile::read(file, &options.trust))).collect();
     for declared in all.iter_mut().filter(|declared| declared.installs.is_err() && !declared.suggests_redis) {
-        declared.suggests_redis = declared.folders.iter().any(|folder| leads_to_redis(folder));
+        declared.suggests_redis = declared.folders.iter().any(|folder| leads_to_redis(folder, options));
     }
     all
 }
 
+pub(in crate::manifest) type LeadsToRedis = fn(&Path, &LoadOptions) -> bool;
+
 impl Declared {
     /// `at` is the part of the object that declares it.
-    pub(super) fn new(kind: &str, name: &str, object: &Object, at: &str, installs: Result<Installs, String>) -> Self {
+    pub(super) fn new(kind: &str, name: &str, object: &Object, at: &str, installs: Result<Installs, String>, trust: &Trust) -> Self {
         let mut part = object.at(at).cloned().unwrap_or_default();
         part.as_object_mut().into_iter().for_each(|fields| fields.retain(|field, _| !SCHEDULING.contains(&field.as_str())));
         part.sort_all_objects();
@@ -132,7 +145,7 @@ impl Declared {
             .chain([format!("{at}/template/spec/source/path")]);
         let folders = folders
             .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?))
-            .filter(|path| crate::base::trust::is_inside(path) && !argo::means_another_root(&part, path));
+            .filter(|path| trust.is_inside(path) && !argo::means_another_root(&part, path));
         let is_remote_redis =
             matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
         Self {
@@ -148,7 +161,7 @@ impl Declared {
             cluster: ownership::cluster(object),
             folders: folders.collect(),
             written: part.to_string(),
-            referred: if installs.is_ok() { Vec::new() } else { values_files(&object.place.file, &part) },
+            referred: if installs.is_ok() { Vec::new() } else { values_files(&object.place.file, &part, trust) },
             installs,
         }
     }
@@ -238,7 +251,7 @@ impl Declared {
 }
 
 /// The values files that a declaration seems to name. For a pattern, its folder.
-fn values_files(from: &Path, declaration: &serde_json::Value) -> Vec<PathBuf> {
+fn values_files(from: &Path, declaration: &serde_json::Value, trust: &Trust) -> Vec<PathBuf> {
     let mut texts = Vec::new();
     json::every_text(declaration, &mut texts);
     let words = texts.iter().flat_map(|text| text.split([' ', '\n', '"', '\'', '[', ']', ',']));
@@ -247,5 +260,5 @@ fn values_files(from: &Path, declaration: &serde_json::Value) -> Vec<PathBuf> {
         name.find(['{', '*']).map_or(Some(name), |pattern| Some(name[..pattern].rsplit_once('/')?.0))
     });
     let names = names.filter(|name| !name.trim_matches(['.', '/']).is_empty());
-    names.filter_map(|name| repository::path(from, name)).filter(|path| crate::base::trust::is_inside(path)).collect()
+    names.filter_map(|name| repository::path(from, name)).filter(|path| trust.is_inside(path)).collect()
 }

@@ -1,9 +1,10 @@
 //! Lets Helm pull charts with the user's logins, and keeps them by version.
 
-use super::{ChartOptions, Remote};
+use super::Remote;
 use crate::{
-    base::{redact::Redactor, trust},
+    base::{redact::Redactor, trust::Trust},
     manifest::{
+        LoadOptions,
         object::json::text,
         render::{hosts, hosts::Failure, program},
     },
@@ -29,25 +30,25 @@ pub(super) fn knows(repository: &str) -> bool {
 }
 
 /// Runs Helm, and returns its output or its error.
-pub(super) async fn helm(arguments: &[OsString]) -> Result<String, String> {
+pub(super) async fn helm(arguments: &[OsString], trust: &Trust) -> Result<String, String> {
     let helm = which::which("helm").map_err(|_| format!("`helm` is not on the PATH: install it with {}", crate::base::remedy::HELM))?;
-    Ok(program::run(&helm, arguments).await.map_err(|error| error.to_string())??.text)
+    Ok(program::run(&helm, arguments, trust).await.map_err(|error| error.to_string())??.text)
 }
 
 impl Remote {
     /// The archive of the chart. Only a range of versions, or none, makes a request for a cached chart.
-    pub(super) async fn fetch(&self) -> Result<PathBuf, String> {
-        let (options, mut repository) = (ChartOptions::current(), self.repository.trim_end_matches('/'));
+    pub(super) async fn fetch(&self, LoadOptions { charts: options, trust }: &LoadOptions) -> Result<PathBuf, String> {
+        let mut repository = self.repository.trim_end_matches('/');
         if !repository.contains("://") {
             let known = REPOSITORIES.iter().find(|known| known["name"] == repository);
             let unknown = || format!("Helm has no repository {repository}; run `helm repo add {repository} URL`");
             repository = text(known.ok_or_else(unknown)?, "/url").trim_end_matches('/');
         }
         let chart = format!("the chart {} from {}", [&*self.name, &self.version].join(" ").trim_end(), without_login(repository));
-        if !trust::admits_reference(repository) {
-            return Err(trust::refuse(&format!("{chart} was not pulled, because the base does not use that repository")));
+        if !trust.admits_reference(repository) {
+            return Err(trust.refuse(&format!("{chart} was not pulled, because the base does not use that repository")));
         }
-        let cache = options.cache.ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
+        let cache = options.cache.clone().ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
         let archive = cache.join(format!("{:x}.tgz", Sha256::digest(format!("{repository} {} {}", self.name, self.version))));
         if archive.is_file() && (options.offline || self.is_pinned()) {
             return Ok(archive);
@@ -56,7 +57,7 @@ impl Remote {
         }
         let unwritable = |error: io::Error| format!("the chart cache {} cannot be written: {error}", cache.display());
         let scratch = fs::create_dir_all(&cache).and_then(|()| tempfile::tempdir_in(&cache)).map_err(unwritable)?;
-        hosts::ask_with_helm(repository, self.pull(repository, scratch.path())).await.map_err(|failure| match failure {
+        hosts::ask_with_helm(repository, self.pull(repository, scratch.path(), trust)).await.map_err(|failure| match failure {
             Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
             Failure::Refused(words) => {
                 let words = Redactor::default().quoted(&words.replace(repository, &without_login(repository)));
@@ -75,7 +76,7 @@ impl Remote {
         is_exact || self.name.contains([':', '@'])
     }
 
-    async fn pull(&self, repository: &str, folder: &Path) -> Result<(), String> {
+    async fn pull(&self, repository: &str, folder: &Path, trust: &Trust) -> Result<(), String> {
         let flag = |name: &str, path: &Path| OsString::from_iter([name.as_ref(), path.as_os_str()]);
         // The user's copies of the indexes stay as they are.
         let index = flag("--repository-cache=", &folder.join("index"));
@@ -91,13 +92,13 @@ impl Remote {
         } else if Path::new(&self.name).extension().is_some_and(|extension| extension == "tgz") {
             format!("{repository}/{}", self.name)
         } else if let Some(name) = known.map(|known| text(known, "/name")) {
-            helm(&["repo".into(), "update".into(), index, name.into()]).await?;
+            helm(&["repo".into(), "update".into(), index, name.into()], trust).await?;
             format!("{name}/{}", self.name)
         } else {
             arguments.push(format!("--repo={repository}").into());
             self.name.clone()
         };
-        helm(&[arguments, vec!["--".into(), chart.into()]].concat()).await.map(drop)
+        helm(&[arguments, vec!["--".into(), chart.into()]].concat(), trust).await.map(drop)
     }
 }
 

@@ -9,9 +9,10 @@ use crate::{
     base::{
         products::mentions_redis,
         redact::names::{Kind, holds},
+        trust::Trust,
     },
     manifest::{
-        Object,
+        LoadOptions, Object,
         object::{
             files, json,
             json::{list, text},
@@ -27,30 +28,31 @@ struct Reader<'o> {
     release: &'o Object,
     set: &'o [Object],
     referred: Vec<PathBuf>,
+    options: &'o LoadOptions,
 }
 
-pub(super) fn read(release: &Object, set: &[Object]) -> Declared {
-    let mut reader = Reader { release, set, referred: Vec::new() };
+pub(super) fn read(release: &Object, set: &[Object], options: &LoadOptions) -> Declared {
+    let mut reader = Reader { release, set, referred: Vec::new(), options };
     let installs = reader.release().map(Installs::Chart);
-    let mut declared = Declared::new(release.kind(), release.name(), release, "/spec", installs);
+    let mut declared = Declared::new(release.kind(), release.name(), release, "/spec", installs, &options.trust);
     declared.referred.append(&mut reader.referred);
     declared
 }
 
 /// `sets` are searched for what it refers to, before the repository. `None` for a part of one, as in a patch.
-pub(super) fn read_kustomization(own: &Object, sets: &[&[Object]]) -> Option<Declared> {
+pub(super) fn read_kustomization(own: &Object, sets: &[&[Object]], options: &LoadOptions) -> Option<Declared> {
     own.at("/spec/path").or(own.at("/spec/sourceRef"))?;
     let mut referred = Vec::new();
     let mut find = |reference: &Value| {
         let namespace = reference["namespace"].as_str().unwrap_or(own.namespace());
-        let found = repository::object(sets, own, text(reference, "/kind"), namespace, text(reference, "/name"))?;
+        let found = repository::object(sets, own, text(reference, "/kind"), namespace, text(reference, "/name"), options)?;
         let places = found.iter().flat_map(|object| object.places.values().chain([&object.place]));
         referred.extend(places.map(|place| place.file.to_path_buf()).collect::<BTreeSet<_>>());
         Ok(found)
     };
-    let path = path_in_tree(own);
-    let installs = path.clone().and_then(|path| folder(own, path, &mut find)).map(Installs::Manifests);
-    let mut declared = Declared::new(own.kind(), own.name(), own, "/spec", installs);
+    let path = path_in_tree(own, &options.trust);
+    let installs = path.clone().and_then(|path| folder(own, path, &options.trust, &mut find)).map(Installs::Manifests);
+    let mut declared = Declared::new(own.kind(), own.name(), own, "/spec", installs, &options.trust);
     let plain = path.iter().filter(|path| files::kustomization_in(path).is_none());
     declared.referred.extend(plain.flat_map(|path| source_ignore::files_above(path)));
     declared.folders = path.into_iter().collect();
@@ -59,7 +61,7 @@ pub(super) fn read_kustomization(own: &Object, sets: &[&[Object]]) -> Option<Dec
     Some(declared)
 }
 
-fn path_in_tree(own: &Object) -> Result<PathBuf, String> {
+fn path_in_tree(own: &Object, trust: &Trust) -> Result<PathBuf, String> {
     let name = text(&own.json, "/spec/path");
     if own.str_at("/spec/sourceRef/kind") == Some("ExternalArtifact") {
         return Err(format!("its source is an ExternalArtifact, which is not assembled here; {RENDER_IT}"));
@@ -71,10 +73,15 @@ fn path_in_tree(own: &Object) -> Result<PathBuf, String> {
             || files::kustomization_in(path).is_some()
     };
     let path = repository::path(&own.place.file, name).filter(is_meant);
-    values::admitted(path.ok_or_else(|| format!("its path `{name}` is not in this repository; correct it, or test it where it is"))?)
+    values::admitted(path.ok_or_else(|| format!("its path `{name}` is not in this repository; correct it, or test it where it is"))?, trust)
 }
 
-fn folder(own: &Object, path: PathBuf, find: &mut impl FnMut(&Value) -> Result<Option<Object>, String>) -> Result<Folder, String> {
+fn folder(
+    own: &Object,
+    path: PathBuf,
+    trust: &Trust,
+    find: &mut impl FnMut(&Value) -> Result<Option<Object>, String>,
+) -> Result<Folder, String> {
     let (spec, mut variables) = (&own.json["spec"], Variables::default());
     // Each of several clusters may have a source of this name. They are then taken to follow a branch.
     if spec["sourceRef"]["kind"] == "GitRepository"
@@ -92,7 +99,7 @@ fn folder(own: &Object, path: PathBuf, find: &mut impl FnMut(&Value) -> Result<O
     }
     json::map(spec, "/postBuild/substitute").iter().for_each(|(name, value)| variables.set(name, value));
     let namespace = spec["targetNamespace"].as_str().map(str::to_owned);
-    let mut folder = Folder { path, namespace, tool: Tool::Flux, overlay: Overlay::of_flux(own, "/spec"), variables };
+    let mut folder = Folder { path, namespace, tool: Tool::Flux, overlay: Overlay::of_flux(own, "/spec"), variables, trust: trust.clone() };
     if spec["ignoreMissingComponents"] == true {
         folder.drop_missing_components();
     }
@@ -129,7 +136,8 @@ impl Reader<'_> {
 
     fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
         let namespace = reference["namespace"].as_str().unwrap_or(self.release.namespace());
-        let found = repository::object(&[self.set], self.release, text(reference, "/kind"), namespace, text(reference, "/name"))?;
+        let found =
+            repository::object(&[self.set], self.release, text(reference, "/kind"), namespace, text(reference, "/name"), self.options)?;
         self.referred.extend(found.iter().map(|object| object.place.file.to_path_buf()));
         Ok(found)
     }
@@ -158,7 +166,10 @@ impl Reader<'_> {
         self.find(reference)?.iter().try_for_each(check_revision)?;
         let in_tree = |name: &str| {
             let path = repository::path(&self.release.place.file, name);
-            values::admitted(path.ok_or_else(|| format!("{name} is not in this repository; test the chart where it is"))?)
+            values::admitted(
+                path.ok_or_else(|| format!("{name} is not in this repository; test the chart where it is"))?,
+                &self.options.trust,
+            )
         };
         let values = files.map(|file| in_tree(file).map(Values::File)).collect::<Result<_, _>>()?;
         Ok(Release { values, replaces_defaults, ..Release::of(Source::Local(in_tree(name)?)) })

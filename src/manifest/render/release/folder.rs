@@ -2,7 +2,7 @@
 
 use super::{render::default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
-    base::{glob::Glob, products::mentions_redis},
+    base::{glob::Glob, products::mentions_redis, trust::Trust},
     manifest::{
         ManifestError, Object,
         object::{
@@ -32,6 +32,7 @@ pub(in crate::manifest) struct Folder {
     pub(in crate::manifest) tool: Tool,
     pub(in crate::manifest) overlay: Overlay,
     pub(in crate::manifest) variables: Variables,
+    pub(in crate::manifest) trust: Trust,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,7 +135,7 @@ impl Folder {
     /// The files that its build reads. What cannot be read is left out: loading reports it.
     pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
         let plan = self.plan().unwrap_or_default();
-        let folders = plan.kustomizations.into_iter().chain(self.components().filter(|path| crate::base::trust::is_inside(path)));
+        let folders = plan.kustomizations.into_iter().chain(self.components().filter(|path| self.trust.is_inside(path)));
         let kustomizations = folders.flat_map(|folder| Kustomization::read_all(&folder).unwrap_or_default());
         let named = kustomizations.flat_map(|one| one.references().into_iter().chain([one.object.place.file.to_path_buf()]));
         named.filter(|path| path.is_file()).chain(plan.files.iter().map(|file| files::normal(file))).collect()
@@ -147,7 +148,7 @@ impl Folder {
     /// Whether building it may give a Redis. In doubt it may.
     pub(in crate::manifest) fn may_lead_to_redis(&self) -> bool {
         may_lead_to_redis(&self.path)
-            || self.components().any(|component| !crate::base::trust::is_inside(&component) || may_lead_to_redis(&component))
+            || self.components().any(|component| !self.trust.is_inside(&component) || may_lead_to_redis(&component))
             || mentions_redis(&self.overlay.0.json.to_string())
             || self.variables.that_name_redis().any(|name| self.has_text(|text| text.contains(name)))
     }

@@ -5,23 +5,26 @@ use crate::{
     base::redact::{REDACTED, Redactor, is_switch, looks_random, names},
     manifest::Object,
 };
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-/// The secrets of all charts that this process rendered with values of the command line.
-static RENDERED: OnceLock<Redactor> = OnceLock::new();
+/// The secrets of all charts that were rendered with values of the command line. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GivenSecrets(Arc<OnceLock<Redactor>>);
 
-/// Learns which values of the command line a chart uses as secrets.
-pub(super) fn learn(set: &[Set], rendered: &[Object]) {
-    if set.iter().any(|set| set.place.is_none()) {
-        let redactor = RENDERED.get_or_init(Redactor::default);
-        redactor.objects(rendered.iter().map(|object| &object.json));
-        set.iter().for_each(|set| set.teach_secrets(redactor));
+impl GivenSecrets {
+    /// Learns which values of the command line a chart uses as secrets.
+    pub(super) fn learn(&self, set: &[Set], rendered: &[Object]) {
+        if set.iter().any(|set| set.place.is_none()) {
+            let redactor = self.0.get_or_init(Redactor::default);
+            redactor.objects(rendered.iter().map(|object| &object.json));
+            set.iter().for_each(|set| set.teach_secrets(redactor));
+        }
     }
-}
 
-/// An argument of `--set` without its secrets. Until a chart is rendered, any value except a switch may be one.
-pub(crate) fn redacted_set(argument: &str) -> String {
-    Set::of_argument(argument).iter().map(|set| set.redacted(RENDERED.get())).collect::<Vec<_>>().join(",")
+    /// An argument of `--set` without its secrets. Until a chart is rendered, any value except a switch may be one.
+    pub(crate) fn redacted(&self, argument: &str) -> String {
+        Set::of_argument(argument).iter().map(|set| set.redacted(self.0.get())).collect::<Vec<_>>().join(",")
+    }
 }
 
 /// The parts between the commas that are not escaped.

@@ -5,7 +5,7 @@ use super::{
     values::{self, Set, Values},
 };
 use crate::{
-    base::products::mentions_redis,
+    base::{products::mentions_redis, trust::Trust},
     manifest::{
         Object, Place,
         object::{
@@ -50,30 +50,38 @@ pub(in crate::manifest) fn files_in(folder: &Path, files: &[PathBuf]) -> Vec<Pat
     files.iter().filter(|file| is_helmfile(file)).cloned().chain(templated).collect()
 }
 
-pub(super) fn read(file: &Path) -> Vec<Declared> {
+pub(super) fn read(file: &Path, trust: &Trust) -> Vec<Declared> {
     let (content, place) = (files::read_text(file).unwrap_or_default(), Place::of_file(files::normal(file)));
     let documents = yaml::documents(&content, &Arc::clone(&place.file));
     if content.contains("{{") || documents.is_empty() {
         let reason = format!("it is a template or no valid YAML; {REMEDY}");
-        let mut declared = Declared::new("helmfile", &place.to_string(), &Object::made(content.clone().into(), place), "", Err(reason));
+        let mut declared =
+            Declared::new("helmfile", &place.to_string(), &Object::made(content.clone().into(), place), "", Err(reason), trust);
         declared.suggests_redis = mentions_redis(&content);
         return vec![declared];
     }
     let repositories: Vec<&Value> = documents.iter().flat_map(|document| list(&document.json, "/repositories")).collect();
     let releases = documents.iter().flat_map(|document| document.items_at("/releases").map(move |(at, entry)| (document, at, entry)));
     let declared = |(document, at, entry): (&Object, String, &Value)| {
-        Declared::new("release", text(entry, "/name"), document, &at, release(document, &at, entry, &repositories).map(Installs::Chart))
+        Declared::new(
+            "release",
+            text(entry, "/name"),
+            document,
+            &at,
+            release(document, &at, entry, &repositories, trust).map(Installs::Chart),
+            trust,
+        )
     };
     releases.filter(|(_, _, entry)| entry["installed"] != false).map(declared).collect()
 }
 
-fn release(document: &Object, at: &str, entry: &Value, repositories: &[&Value]) -> Result<Release, String> {
+fn release(document: &Object, at: &str, entry: &Value, repositories: &[&Value], trust: &Trust) -> Result<Release, String> {
     if let Some(field) =
         UNSUPPORTED.iter().find(|field| has(entry, &format!("/{field}")) || has(&document.json, &format!("/helmDefaults/{field}")))
     {
         return Err(format!("its field {field} is not applied here; {REMEDY}"));
     }
-    let beside = |name: &str| values::admitted(files::normal(&document.place.file.with_file_name(name)));
+    let beside = |name: &str| values::admitted(files::normal(&document.place.file.with_file_name(name)), trust);
     let chart = text(entry, "/chart");
     let source = if chart.starts_with(['.', '/']) || document.place.file.with_file_name(chart).exists() {
         Source::Local(beside(chart)?)

@@ -1,11 +1,9 @@
 //! Renders the releases of a set, and remembers which objects each gave and which could not be rendered.
 
-use super::{
-    ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, given, render::Prepared, values::Searches, variables::Unresolved,
-};
+use super::{ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared, values::Searches, variables::Unresolved};
 use crate::{
     base::redact::Redactor,
-    manifest::{ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below},
+    manifest::{LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below},
 };
 use futures::{StreamExt as _, stream};
 use std::{collections::BTreeSet, path::PathBuf};
@@ -52,20 +50,19 @@ pub(super) struct Installed {
 }
 
 impl Installed {
-    async fn of(release: &Release, place: Option<Place>) -> Result<(Self, ManifestSet), String> {
-        let prepared = Prepared::of(release).await?;
+    async fn of(release: &Release, place: Option<Place>, options: &LoadOptions) -> Result<(Self, ManifestSet), String> {
+        let prepared = Prepared::of(release, options).await?;
         let set = prepared.install().await?;
-        given::learn(&prepared.set, &set.objects);
+        options.charts.secrets.learn(&prepared.set, &set.objects);
         Ok((Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() }, set))
     }
 }
 
 impl Declared {
     /// `is_within_selected`: a release that `--release` names leads to it.
-    pub(in crate::manifest) fn is_selected(&self, is_within_selected: bool) -> bool {
-        let ChartOptions { only, rendered, .. } = ChartOptions::current();
+    pub(in crate::manifest) fn is_selected(&self, is_within_selected: bool, ChartOptions { only, rendered, .. }: &ChartOptions) -> bool {
         let has = |names: &[String]| names.is_empty() || names.contains(&self.name);
-        (is_within_selected || has(&only)) && has(&rendered)
+        (is_within_selected || has(only)) && has(rendered)
     }
 }
 
@@ -76,8 +73,8 @@ impl Releases {
     }
 
     /// Renders a chart that no file declares.
-    pub(in crate::manifest) async fn install(&mut self, release: &Release) -> Result<ManifestSet, String> {
-        let (installed, set) = Installed::of(release, None).await?;
+    pub(in crate::manifest) async fn install(&mut self, release: &Release, options: &LoadOptions) -> Result<ManifestSet, String> {
+        let (installed, set) = Installed::of(release, None, options).await?;
         self.installed.push(installed);
         Ok(set)
     }
@@ -155,10 +152,16 @@ impl Releases {
     }
 
     /// Adds the declared charts to `all`. `beside` has the other objects of their set.
-    pub(in crate::manifest) async fn install_declared(&mut self, declared: &[&Declared], beside: &[Object], all: &mut ManifestSet) {
+    pub(in crate::manifest) async fn install_declared(
+        &mut self,
+        declared: &[&Declared],
+        beside: &[Object],
+        all: &mut ManifestSet,
+        options: &LoadOptions,
+    ) {
         let render = |index: usize| async move {
             match &declared[index].installs {
-                Ok(Installs::Chart(release)) => Some(Installed::of(release, Some(declared[index].place.clone())).await),
+                Ok(Installs::Chart(release)) => Some(Installed::of(release, Some(declared[index].place.clone()), options).await),
                 Ok(Installs::Manifests(..)) => None,
                 Err(reason) => Some(Err(reason.clone())),
             }

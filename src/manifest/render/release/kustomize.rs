@@ -4,26 +4,29 @@ use super::{
     Declared, Installs, Release, Remote, Source,
     values::{self, RENDER_IT, Values},
 };
-use crate::manifest::{
-    object::{
-        files,
-        json::{list, text},
+use crate::{
+    base::trust::Trust,
+    manifest::{
+        object::{
+            files,
+            json::{list, text},
+        },
+        render::kustomization::Kustomization,
     },
-    render::kustomization::Kustomization,
 };
 use serde_json::Value;
 
-pub(in crate::manifest) fn read(kustomization: &Kustomization) -> Vec<Declared> {
+pub(in crate::manifest) fn read(kustomization: &Kustomization, trust: &Trust) -> Vec<Declared> {
     let object = &kustomization.object;
     let declared = |(at, entry): (String, &Value)| {
         let name = entry["releaseName"].as_str().unwrap_or(text(entry, "/name"));
-        Declared::new("chart", name, object, &at, release(kustomization, &at, entry).map(Installs::Chart))
+        Declared::new("chart", name, object, &at, release(kustomization, &at, entry, trust).map(Installs::Chart), trust)
     };
     object.items_at("/helmCharts").map(declared).collect()
 }
 
-fn release(Kustomization { folder, object }: &Kustomization, at: &str, entry: &Value) -> Result<Release, String> {
-    let beside = |name: &str| values::admitted(files::normal(&folder.join(name)));
+fn release(Kustomization { folder, object }: &Kustomization, at: &str, entry: &Value, trust: &Trust) -> Result<Release, String> {
+    let beside = |name: &str| values::admitted(files::normal(&folder.join(name)), trust);
     let (name, version, home) =
         (text(entry, "/name"), text(entry, "/version"), object.str_at("/helmGlobals/chartHome").unwrap_or("charts"));
     let source = match entry["repo"].as_str() {

@@ -27,14 +27,17 @@ mod variables;
 
 use super::overlay::Overlay;
 pub(in crate::manifest) use crate::manifest::redis::concern::may_declare;
-use crate::manifest::{
-    Place,
-    object::{files, yaml},
+use crate::{
+    base::redact::Redactor,
+    manifest::{
+        Place,
+        object::{files, yaml},
+    },
 };
-pub(in crate::manifest) use declared::{Declared, Installs, declarations};
+pub(in crate::manifest) use declared::{Declared, Installs, LeadsToRedis, declarations};
 pub(crate) use declared::{Listed, POLICIES};
 pub(in crate::manifest) use folder::{Folder, Tool};
-pub(crate) use given::redacted_set;
+pub(crate) use given::GivenSecrets;
 pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use in_force::InForce;
 pub(crate) use install::Releases;
@@ -43,10 +46,7 @@ pub(crate) use ownership::Owned;
 pub(crate) use render::SECOND_DOCUMENT;
 pub(in crate::manifest) use repository::files_with_variables;
 pub(in crate::manifest) use source_ignore::SOURCE_IGNORE;
-use std::{
-    path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
-};
+use std::path::{Path, PathBuf};
 pub(crate) use values::{Change, Proven, Searches};
 use values::{Set, Values};
 
@@ -71,47 +71,20 @@ pub(crate) struct ChartOptions {
     pub(crate) offline: bool,
     /// Where pulled charts are kept.
     pub(crate) cache: Option<PathBuf>,
+    /// Gets the secrets among `set` when a chart is rendered.
+    pub(crate) secrets: GivenSecrets,
 }
-
-static OPTIONS: Mutex<Option<ChartOptions>> = Mutex::new(None);
 
 impl ChartOptions {
-    /// Applies them to the charts that are rendered from now on.
-    pub(crate) fn apply(self) {
-        *OPTIONS.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
+    /// Makes the passwords in the files of `--values` known to a redactor. A file that cannot be read gave no chart a value.
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+        let values: Vec<_> = self.values.iter().filter_map(|file| yaml::embedded(&files::read_text(file).ok()?)).collect();
+        redactor.objects(&values);
     }
 
-    /// The files from which a chart that no file declares takes its values.
-    pub(in crate::manifest) fn values_files(chart: &Path) -> Vec<PathBuf> {
-        std::iter::once(chart.join("values.yaml")).chain(Self::current().values).collect()
+    pub(in crate::manifest) fn selects_releases(&self) -> bool {
+        !self.only.is_empty() || !self.rendered.is_empty()
     }
-
-    /// Those of `--values`.
-    pub(in crate::manifest) fn given_values() -> Vec<PathBuf> {
-        Self::current().values
-    }
-
-    pub(in crate::manifest) fn has_values() -> bool {
-        !Self::current().values.is_empty()
-    }
-
-    /// Whether `--with` names any.
-    pub(in crate::manifest) fn has_other_files() -> bool {
-        !Self::current().with.is_empty()
-    }
-
-    pub(in crate::manifest) fn selects_releases() -> bool {
-        !Self::current().only.is_empty() || !Self::current().rendered.is_empty()
-    }
-
-    fn current() -> Self {
-        OPTIONS.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
-    }
-}
-
-/// Takes the files that replace values of the charts that are rendered from now on.
-pub fn take_values(files: &[PathBuf]) {
-    ChartOptions { values: files.to_vec(), ..ChartOptions::current() }.apply();
 }
 
 /// A chart with its values.
@@ -204,25 +177,29 @@ impl Release {
     }
 
     /// The release of a chart that no file declares.
-    fn undeclared(source: Source) -> Self {
-        let ChartOptions { name, namespace, .. } = ChartOptions::current();
-        Self { name, namespace, ..Self::of(source) }
+    fn undeclared(source: Source, options: &ChartOptions) -> Self {
+        Self { name: options.name.clone(), namespace: options.namespace.clone(), ..Self::of(source) }
     }
 
-    pub(in crate::manifest) fn of_folder(chart: &Path) -> Self {
-        Self::undeclared(Source::Local(chart.to_owned()))
+    pub(in crate::manifest) fn of_folder(chart: &Path, options: &ChartOptions) -> Self {
+        Self::undeclared(Source::Local(chart.to_owned()), options)
+    }
+
+    /// The folders of a chart and of its dependencies in the tree.
+    pub(in crate::manifest) fn folders_of(chart: &Path) -> Vec<PathBuf> {
+        Self::of(Source::Local(chart.to_owned())).paths().collect()
     }
 
     /// The release that a path names by itself: a remote chart, an archive, or a chart with the values of one environment.
-    pub(in crate::manifest) fn named(path: &Path) -> Option<Self> {
-        let (name, version) = (path.to_str()?, ChartOptions::current().version);
+    pub(in crate::manifest) fn named(path: &Path, options: &ChartOptions) -> Option<Self> {
+        let (name, version) = (path.to_str()?, options.version.as_deref());
         if let Some(chart) = chart_of_values(path).filter(|_| path.is_file()) {
-            return Some(Self { values: vec![Values::File(path.to_owned())], ..Self::of_folder(chart) });
+            return Some(Self { values: vec![Values::File(path.to_owned())], ..Self::of_folder(chart, options) });
         } else if path.is_file() && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end)) {
-            return Some(Self::of_folder(path));
+            return Some(Self::of_folder(path, options));
         }
         let is_remote = !path.exists() && is_chart_reference(name, version.is_some());
-        is_remote.then(|| Self::undeclared(Source::Remote(Remote::at(name, &version.unwrap_or_default()))))
+        is_remote.then(|| Self::undeclared(Source::Remote(Remote::at(name, version.unwrap_or_default())), options))
     }
 
     /// Its chart, if that is in the tree, and its values files.

@@ -1,17 +1,20 @@
 //! Lets Helm render a release, and gives the objects that it would install.
 
 use super::{
-    ChartOptions, Release,
+    Release,
     chart::Chart,
     fetch::helm,
     post_render, random,
     revision::Revision,
     values::{self, Change, Set, Values},
 };
-use crate::manifest::{
-    ManifestError, ManifestSet, Object, Place,
-    object::{files, json::text, kinds, pointer},
-    render::{helm::Sources, overlay::Overlay, quoted::Quoted},
+use crate::{
+    base::trust::Trust,
+    manifest::{
+        LoadOptions, ManifestError, ManifestSet, Object, Place,
+        object::{files, json::text, kinds, pointer},
+        render::{helm::Sources, overlay::Overlay, quoted::Quoted},
+    },
 };
 use serde_json::Value;
 use std::{ffi::OsString, fs, path::Path};
@@ -31,6 +34,7 @@ pub(super) struct Prepared {
     is_templated: bool,
     keeps_secrets: bool,
     post_renderers: Vec<Overlay>,
+    trust: Trust,
 }
 
 /// Parts of the names of the functions whose result differs at each call.
@@ -43,9 +47,9 @@ pub(crate) const SECOND_DOCUMENT: &str =
     "Helm 3 ignores the values from here on, so it would deploy something else than was tested; merge the documents of this file into one";
 
 impl Prepared {
-    pub(super) async fn of(release: &Release) -> Result<Self, String> {
-        let (mut chart, options) = (Chart::load(&release.source).await?, ChartOptions::current());
-        let given: Vec<Values> = options.values.into_iter().map(Values::File).collect();
+    pub(super) async fn of(release: &Release, options: &LoadOptions) -> Result<Self, String> {
+        let mut chart = Chart::load(&release.source, options).await?;
+        let given: Vec<Values> = options.charts.values.iter().cloned().map(Values::File).collect();
         let (mut values, mut texts, mut second_documents) = (Vec::new(), Vec::new(), Vec::new());
         for source in release.values.iter().chain(&given) {
             let (place, text) = match source {
@@ -67,7 +71,7 @@ impl Prepared {
         }
         second_documents.extend(chart.second_documents());
         values.iter().try_for_each(|values| values::check(values, |at| chart.has_switch(at)))?;
-        let set = release.set.iter().cloned().chain(options.set.iter().flat_map(|argument| Set::of_argument(argument))).collect();
+        let set = release.set.iter().cloned().chain(options.charts.set.iter().flat_map(|argument| Set::of_argument(argument))).collect();
         let name = release.name.clone().unwrap_or_else(|| chart.name().to_owned());
         if name.starts_with('-') {
             return Err(format!("{name} is no valid release name"));
@@ -83,6 +87,7 @@ impl Prepared {
             is_templated: release.is_templated,
             keeps_secrets: release.keeps_secrets,
             post_renderers: release.post_renderers.clone(),
+            trust: options.trust.clone(),
         })
     }
 
@@ -128,7 +133,7 @@ impl Prepared {
 
     /// Does what happens to the output of the templates before it is applied.
     async fn finish(&self, mut set: ManifestSet) -> Result<ManifestSet, String> {
-        Box::pin(post_render::apply(&self.post_renderers, &mut set)).await?;
+        Box::pin(post_render::apply(&self.post_renderers, &mut set, &self.trust)).await?;
         self.namespace.iter().for_each(|namespace| default_namespace(&mut set.objects, namespace));
         Ok(set)
     }
@@ -154,7 +159,7 @@ impl Prepared {
         }
         arguments.push(format!("--namespace={}", self.namespace.as_deref().unwrap_or("default")).into());
         arguments.extend(matches!(revision, Revision::Upgrade { is_upgrade: true, .. }).then(|| "--is-upgrade".into()));
-        helm(&arguments).await.map_err(|words| self.refusal(&words))
+        helm(&arguments, &self.trust).await.map_err(|words| self.refusal(&words))
     }
 
     /// The chart's defaults and the user's values.

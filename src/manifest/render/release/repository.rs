@@ -1,10 +1,9 @@
 //! Finds the paths and objects that a declaration names elsewhere in its git repository.
 
-use super::ChartOptions;
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
-        Object, Place,
+        LoadOptions, Object, Place,
         object::{
             files,
             json::{list, text},
@@ -24,8 +23,8 @@ use std::{
 const KINDS: [&str; 6] = ["HelmRepository", "OCIRepository", "GitRepository", "HelmChart", "ConfigMap", "Secret"];
 const SUBSTITUTE_FROM: &str = "/spec/postBuild/substituteFrom";
 
-/// The objects of these kinds or with that field in each repository, by the current folder and its top, because their places are relative.
-type Index = BTreeMap<(PathBuf, PathBuf), Arc<Vec<Object>>>;
+/// The objects of these kinds or with that field in each repository, by the current folder, its top and whether it is confined. Their places are relative.
+type Index = BTreeMap<(PathBuf, PathBuf, bool), Arc<Vec<Object>>>;
 static INDEX: Mutex<Index> = Mutex::new(BTreeMap::new());
 
 /// The folders above a file up to the top of its repository, the top last.
@@ -53,23 +52,23 @@ pub(super) fn check_revision(revision: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn read(paths: &[PathBuf]) -> Vec<Object> {
+fn read(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
     let texts = paths.iter().filter_map(|file| Some((file, files::read_text(file).ok()?)));
     let texts = texts.filter(|(_, text)| KINDS.iter().any(|kind| text.contains(kind)) || text.contains("Generator:"));
     let objects = texts.flat_map(|(file, text)| yaml::documents(&text, &Arc::new(files::normal(file))));
     objects
-        .flat_map(|object| [generated(&object), vec![object]].concat())
+        .flat_map(|object| [generated(&object, trust), vec![object]].concat())
         .filter(|object| KINDS.contains(&object.kind()) || object.at(SUBSTITUTE_FROM).is_some())
         .collect()
 }
 
 /// The ConfigMaps and Secrets that a kustomization generates.
-fn generated(kustomization: &Object) -> Vec<Object> {
+fn generated(kustomization: &Object, trust: &Trust) -> Vec<Object> {
     let mut all = Vec::new();
     for (field, kind) in [("/configMapGenerator", "ConfigMap"), ("/secretGenerator", "Secret")] {
         for (at, entry) in kustomization.items_at(field) {
             let mut object = Object::made(json!({"kind": kind, "metadata": {"name": entry["name"]}}), kustomization.place_of(&at));
-            for (key, value, place) in generated_entries(kustomization, &at) {
+            for (key, value, place) in generated_entries(kustomization, &at, trust) {
                 let at = pointer::join("/stringData", &key);
                 pointer::set(&mut object.json, &at, value.into());
                 object.places.insert(at, place);
@@ -81,11 +80,11 @@ fn generated(kustomization: &Object) -> Vec<Object> {
 }
 
 /// The keys of a generator with their values.
-fn generated_entries(kustomization: &Object, at: &str) -> Vec<(String, String, Place)> {
+fn generated_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<(String, String, Place)> {
     let words = |field: &str| kustomization.items_at(&format!("{at}/{field}")).filter_map(|(_, word)| word.as_str());
     let read = |name: &str| {
         let file = files::normal(&kustomization.place.file.with_file_name(name));
-        Some((trust::is_inside(&file).then(|| files::read_text(&file).ok())??, Place::of_file(file)))
+        Some((trust.is_inside(&file).then(|| files::read_text(&file).ok())??, Place::of_file(file)))
     };
     let mut all = Vec::new();
     for (text, place) in words("envs").filter_map(read) {
@@ -114,7 +113,14 @@ fn files_at(path: &Path) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// Several that differ are equally near.
-pub(super) fn object(sets: &[&[Object]], from: &Object, kind: &str, namespace: &str, name: &str) -> Result<Option<Object>, String> {
+pub(super) fn object(
+    sets: &[&[Object]],
+    from: &Object,
+    kind: &str,
+    namespace: &str,
+    name: &str,
+    options: &LoadOptions,
+) -> Result<Option<Object>, String> {
     let nearest = |objects: &[Object]| {
         // A kustomization may add the namespace.
         let has_namespace = |object: &Object| namespace.is_empty() || ["", namespace].contains(&object.namespace());
@@ -128,27 +134,28 @@ pub(super) fn object(sets: &[&[Object]], from: &Object, kind: &str, namespace: &
             None => Ok(Some((*best).clone())),
         }
     };
-    let with: Vec<PathBuf> = ChartOptions::current().with.iter().flat_map(|path| files_at(path)).collect();
-    for objects in [&read(&with)[..]].iter().chain(sets) {
+    let with: Vec<PathBuf> = options.charts.with.iter().flat_map(|path| files_at(path)).collect();
+    for objects in [&read(&with, &options.trust)[..]].iter().chain(sets) {
         if let Some(found) = nearest(objects)? {
             return Ok(Some(found));
         }
     }
-    nearest(&index_around(&from.place.file))
+    nearest(&index_around(&from.place.file, &options.trust))
 }
 
 /// The files of the repository that define an object from which any Flux Kustomization takes variables.
-pub(in crate::manifest) fn files_with_variables(from: &Path) -> BTreeSet<PathBuf> {
-    let index = index_around(from);
+pub(in crate::manifest) fn files_with_variables(from: &Path, trust: &Trust) -> BTreeSet<PathBuf> {
+    let index = index_around(from, trust);
     let references = index.iter().flat_map(|object| list(&object.json, SUBSTITUTE_FROM));
     let named: BTreeSet<_> = references.map(|reference| (text(reference, "/kind"), text(reference, "/name"))).collect();
     index.iter().filter(|object| named.contains(&(object.kind(), object.name()))).map(|object| object.place.file.to_path_buf()).collect()
 }
 
 /// Empty outside a repository.
-fn index_around(file: &Path) -> Arc<Vec<Object>> {
+fn index_around(file: &Path, trust: &Trust) -> Arc<Vec<Object>> {
     let Some(top) = folders_above(file).pop().filter(|top| top.join(".git").exists()) else { return Arc::default() };
     let mut index = INDEX.lock().unwrap_or_else(PoisonError::into_inner);
-    let key = (std::env::current_dir().unwrap_or_default(), top);
-    Arc::clone(index.entry(key).or_insert_with_key(|(_, top)| Arc::new(read(&files_at(top)))))
+    // What was read with full trust may hold files from outside.
+    let key = (std::env::current_dir().unwrap_or_default(), top, trust.is_confined());
+    Arc::clone(index.entry(key).or_insert_with_key(|(_, top, _)| Arc::new(read(&files_at(top), trust))))
 }

@@ -93,7 +93,14 @@ mod tests {
             fs::write(folder.path().join(name), text).unwrap();
         }
         let mut releases = Releases::default();
-        let set = settled(releases.install(&Release { is_templated, ..Release::of_folder(folder.path()) }).await.unwrap().objects);
+        let options = crate::manifest::LoadOptions::of_library();
+        let set = settled(
+            releases
+                .install(&Release { is_templated, ..Release::of_folder(folder.path(), &options.charts) }, &options)
+                .await
+                .unwrap()
+                .objects,
+        );
         let upgraded = releases.upgraded(&set, &set, |_| true).await?;
         Ok([&set, upgraded.as_ref().unwrap_or(&set)].map(|set| set.objects[0].json["stringData"]["value"].clone()))
     }

@@ -2,7 +2,7 @@
 
 use super::budget::Budget;
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         ManifestSet, Object, Place,
         object::{files, json, pointer, tree::YamlError, yaml},
@@ -146,8 +146,8 @@ pub(super) fn read(file: &Path) -> Result<Object, String> {
 }
 
 /// A path that a file of the repository names.
-pub(super) fn admitted(path: PathBuf) -> Result<PathBuf, String> {
-    if trust::admits_path(&path) { Ok(path) } else { Err(trust::outside_message(&path)) }
+pub(super) fn admitted(path: PathBuf, trust: &Trust) -> Result<PathBuf, String> {
+    if trust.admits_path(&path) { Ok(path) } else { Err(trust.refuse_path(&path)) }
 }
 
 /// Every value that is no map, by its pointer.

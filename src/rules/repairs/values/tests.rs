@@ -78,7 +78,7 @@ fn chart((from, to): Part, defaults: &str, more: &[(&str, &str)]) -> TempDir {
 /// The advice for a finding; `None` if there is no such finding. With `writes`, the file gets the repair.
 async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<Fix> {
     let (file, redactor) = (folder.path().join(file), Redactor::default());
-    let (set, releases) = Box::pin(ManifestSet::load_with_releases(&file)).await.unwrap();
+    let (set, releases) = Box::pin(ManifestSet::load_with_releases(&file, &crate::manifest::LoadOptions::of_library())).await.unwrap();
     let (index, roles) = (Index::of(&set), Roles::of(&set));
     let facts = Facts { set: &index, roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
     let mut finding = check(&index, &roles, |_| Usage::default()).into_iter().find(|finding| finding.id == id)?;
@@ -86,7 +86,7 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
         let edits = edits(&facts, &releases, &finding).await.unwrap();
         assert!(edits.iter().all(|edit| edit.file() == Some(&file)), "{edits:?}");
         fs::write(&file, Edit::apply(&fs::read_to_string(&file).unwrap(), &edits).unwrap()).unwrap();
-        let (after, _) = Box::pin(ManifestSet::load_with_releases(&file)).await.unwrap();
+        let (after, _) = Box::pin(ManifestSet::load_with_releases(&file, &crate::manifest::LoadOptions::of_library())).await.unwrap();
         guard::judge(&set, &after, &finding.subject).unwrap();
     } else {
         // Without the time limit, which would count the other tests of this process.

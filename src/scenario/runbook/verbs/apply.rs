@@ -6,7 +6,7 @@ use super::{
     kinds::{self, Resource},
 };
 use crate::{
-    manifest::{ManifestError, ManifestSet, Object, ObjectKey},
+    manifest::{LoadOptions, ManifestError, ManifestSet, Object, ObjectKey},
     targets::Applied,
 };
 use serde_json::{Value, json};
@@ -68,7 +68,7 @@ pub(super) fn known(object: &Object) -> Result<(&'static Resource, ObjectKey), H
 /// The objects that `-k` and `-f` name, in the namespace of `-n`.
 pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
     let mut set = match (args.one("kustomize"), args.all("filename").collect::<Vec<_>>().as_slice()) {
-        (Some(folder), []) => kustomization(&call.cwd.join(folder)).await?,
+        (Some(folder), []) => kustomization(&call.cwd.join(folder), &call.options).await?,
         (None, files @ [_, ..]) => files_of(call, args, files).await?,
         (None, []) => return Err(Halt::error("must specify one of -f and -k")),
         (Some(_), _) => return Err(Halt::error("only one of -f or -k can be specified")),
@@ -96,13 +96,13 @@ pub(super) fn place_in(object: &mut Object, namespace: &str) -> Result<(), Halt>
     )))
 }
 
-async fn kustomization(folder: &Path) -> Result<ManifestSet, Halt> {
+async fn kustomization(folder: &Path, options: &LoadOptions) -> Result<ManifestSet, Halt> {
     const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
     if !NAMES.iter().any(|name| folder.join(name).is_file()) {
         let words = "unable to find one of 'kustomization.yaml', 'kustomization.yml' or 'Kustomization' in directory";
         return Err(Halt::error(format!("{words} '{}'", folder.display())));
     }
-    ManifestSet::load(folder).await.map_err(said)
+    ManifestSet::load_with(folder, options).await.map_err(said)
 }
 
 async fn files_of(call: &mut Call, args: &Args, names: &[&str]) -> Result<ManifestSet, Halt> {

@@ -30,7 +30,10 @@ mod wait;
 mod yaml;
 
 use super::wire::Tag;
-use crate::targets::{Applied, Target};
+use crate::{
+    manifest::LoadOptions,
+    targets::{Applied, Target},
+};
 use flags::Args;
 pub(super) use halt::Halt;
 use std::{path::PathBuf, sync::Arc};
@@ -50,6 +53,7 @@ pub(super) struct Call {
     pub(super) input: mpsc::Receiver<Vec<u8>>,
     /// What applying objects has come to.
     pub(super) applied: Applied,
+    pub(super) options: LoadOptions,
 }
 
 impl Call {

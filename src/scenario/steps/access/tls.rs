@@ -1,7 +1,6 @@
 //! Steps about TLS: whom clients trust, and who answers without it.
 
 use crate::{
-    base::trust,
     scenario::{
         runbook::Block,
         steps::{
@@ -36,9 +35,9 @@ impl Stage {
 async fn a_certificate_lies_in(world: &mut World, certificate: String, key: String) -> Step {
     world.stage.only_namespaces_are_there().await?;
     let folder = world.stage.evidence().folder().to_owned();
-    let leaves = |file: &&String| trust::is_confined() && (file.starts_with('/') || file.contains(".."));
+    let leaves = |file: &&String| world.stage.trust().is_confined() && (file.starts_with('/') || file.contains(".."));
     if let Some(file) = [&certificate, &key].into_iter().find(leaves) {
-        return Err(Failure::skipped(trust::outside_message(file.as_ref())));
+        return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
     // The key is no evidence.
     world.data.passing.push(TempPath::try_from_path(folder.join(&key)).map_err(|error| Failure::broken(error.to_string()))?);

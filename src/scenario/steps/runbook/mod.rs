@@ -3,7 +3,6 @@
 mod procedure;
 
 use crate::{
-    base::trust,
     manifest::{ObjectKey, Place},
     plan::mutants::Change,
     scenario::{
@@ -41,7 +40,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
         _ => Failure::violated(error.to_string()),
     });
     let mut block = block?.clone();
-    trust::admit_script(&block.text).map_err(Failure::skipped)?;
+    world.stage.trust().admit_script(&block.text).map_err(Failure::skipped)?;
     if let Some(mutant) = world.stage.case.mutant
         && let Change::Runbook { block: changed, without } = mutant.change
         && changed == id
@@ -95,7 +94,7 @@ impl World {
     /// The commands below a step.
     fn quoted_block(&self, step: &gherkin::Step) -> Step<Block> {
         let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
-        trust::admit_script(&text).map_err(Failure::skipped)?;
+        self.stage.trust().admit_script(&text).map_err(Failure::skipped)?;
         let line = u64::try_from(step.position.line).unwrap_or_default();
         let place = Place { line: line + 1, column: 0, ..self.stage.case.scenario.place.clone() };
         Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
@@ -126,7 +125,8 @@ impl World {
         }
         let target = self.stage.target_of_runbooks().await?;
         let block = &with_target_hosts(block, target.as_ref());
-        let runbook = Runbook::new(std::env::temp_dir()).map_err(|error| Failure::broken(error.to_string()))?;
+        let runbook = Runbook::with_options(std::env::temp_dir(), self.stage.case.subject.options.clone())
+            .map_err(|error| Failure::broken(error.to_string()))?;
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let output =
             runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;

@@ -1,10 +1,7 @@
 //! Steps that run a document's own procedures on any manifests, and check the backups that they make.
 
 use crate::{
-    base::{
-        trust,
-        wait::{Look, Until},
-    },
+    base::wait::{Look, Until},
     manifest::roles::Server,
     scenario::steps::{Failure, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
     survival::traffic::Endpoint,
@@ -60,8 +57,8 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
 /// Fix: Take the backup from the master, and copy it only after `LASTSAVE` has changed.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
 async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
-    if trust::is_confined() && file.contains('/') {
-        return Err(Failure::skipped(trust::outside_message(file.as_ref())));
+    if world.stage.trust().is_confined() && file.contains('/') {
+        return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
     let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
     let backup = backup.map_err(|error| Failure::violated(format!("the backup {file} cannot be read: {error}")))?;

@@ -1,7 +1,7 @@
 //! The manifests of a scenario: as their files say, completed, and changed by a mutant.
 
 use crate::{
-    base::trust,
+    base::trust::Trust,
     manifest::{
         Completed, ManifestSet, Place, Surroundings, applications::Applications, complete_with_runtimes, compose, home, neighbourhood,
     },
@@ -140,14 +140,18 @@ impl Stage {
         Ok(set)
     }
 
+    pub(in crate::scenario::steps) fn trust(&self) -> &Trust {
+        &self.case.subject.options.trust
+    }
+
     /// A file of the tree that the document names, as the mutant left it.
     pub(crate) async fn tree_file(&mut self, name: &str) -> Step<(PathBuf, String)> {
         let tree = self.copy.as_ref().map_or(&self.case.subject.system.tree, |(tree, _)| tree);
         // The README above the manifests is about something else.
         let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
         let path = folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name));
-        if (name.starts_with('/') || name.contains("..")) && !trust::admits_path(&path) {
-            return Err(Failure::skipped(trust::outside_message(&path)));
+        if (name.starts_with('/') || name.contains("..")) && !self.trust().admits_path(&path) {
+            return Err(Failure::skipped(self.trust().refuse_path(&path)));
         }
         let text = tokio::fs::read_to_string(&path).await.map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
@@ -202,7 +206,7 @@ impl Stage {
     /// The set of a folder of the tree, as its files are now.
     pub(in crate::scenario::steps) async fn set_of(&self, folder: &Path) -> Step<Arc<ManifestSet>> {
         if let Some((copied, _)) = &self.copy {
-            let set = ManifestSet::load(folder).await.map_err(|error| Failure::from(&error))?;
+            let set = ManifestSet::load_with(folder, &self.case.subject.options).await.map_err(|error| Failure::from(&error))?;
             // The copy is deleted before the report is read.
             return Ok(Arc::new(set.told_below(copied, &home(&self.case.subject.system.tree))));
         }
