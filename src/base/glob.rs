@@ -29,6 +29,9 @@ impl Glob {
 
     /// A line of `.gitignore` without its `!` and its last `/`. Without another `/` it matches at any depth.
     pub(crate) fn gitignore(pattern: &str) -> Self {
+        if pattern.is_empty() {
+            return Self(None);
+        }
         let depth = if pattern.contains('/') { "" } else { "**/" };
         // All that is in a folder includes its kustomization, so the folder itself matches.
         let glob = format!("{depth}{}", literal_braces(pattern.trim_start_matches('/').trim_end_matches("/**")));
@@ -89,6 +92,7 @@ mod tests {
     #[case::anchored(Glob::gitignore, "/a.yaml", "b/a.yaml", false)]
     #[case::no_folder_between(Glob::gitignore, "a/**/b", "a/b", true)]
     #[case::the_folder_itself(Glob::gitignore, "a/**", "a", true)]
+    #[case::nothing(Glob::gitignore, "", "a.yaml", false)]
     #[case::braces(Glob::gitignore, "*.{yaml,yml}", "a.yml", false)]
     fn each_dialect_has_its_wildcards(#[case] dialect: fn(&str) -> Glob, #[case] pattern: &str, #[case] text: &str, #[case] matches: bool) {
         assert_eq!(dialect(pattern).matches(text), matches);
