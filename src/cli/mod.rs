@@ -27,6 +27,7 @@ mod output;
 mod pages;
 mod panics;
 mod progress;
+mod released_flags;
 mod report_file;
 mod session;
 mod steps;
@@ -128,7 +129,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
     Arguments::try_parse_from(&arguments).map_err(|error| {
         // The caller may be another version of the program, which the reply lets it see.
         if arguments.iter().any(|argument| Request::is_argument(argument)) {
-            reply_failed(error.to_string().trim_start_matches("error: ").trim_end().to_owned());
+            reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
         }
         // Help and version are answers; a reader who has gone away is no error.
         if error.print().is_err() {
@@ -193,7 +194,7 @@ impl Arguments {
     /// Tells the user, and the caller if there is one.
     fn fail(&self, problem: &Problem) -> Exit {
         if matches!(&self.command, Command::Verify(verify) if verify.request.is_some()) {
-            reply_failed(problem.causes());
+            reply_failed(&problem.causes());
         }
         describe(problem)
     }
@@ -209,8 +210,8 @@ fn enter() -> Result<ExitCode, Problem> {
     node::enter(env::args_os().skip(1).collect()).map_err(|error| anyhow::Error::from(error).into())
 }
 
-fn reply_failed(error: String) {
-    if let Err(error) = Message::Failed(crate::report::inert(&error)).send() {
+fn reply_failed(error: &str) {
+    if let Err(error) = Message::Failed(crate::report::inert(error)).send() {
         tracing::debug!(%error, "the caller has gone");
     }
 }

@@ -9,6 +9,7 @@ use super::{
     limits::{self, LimitFlags},
     output::{print, print_error},
     progress::{shown, waits_sent},
+    released_flags::ReleasedFlags,
     report_file::{ReportFile, among},
     session::Session,
     what::What,
@@ -21,7 +22,7 @@ use crate::{
     rules,
     scenario::{
         case::{Case, OldManifests},
-        protocol::{Comparison, Message, Request},
+        protocol::{Comparison, Message, Request, TestFilter},
         run::Keeping,
         selection::{Choice, Subjects},
     },
@@ -58,9 +59,8 @@ pub(super) struct Verify {
     #[arg(long, value_name = "OLD")]
     from: Option<PathBuf>,
 
-    /// The manifests of --from already hold their version of the objects of --with.
-    #[arg(long, hide = true, requires = "from")]
-    from_supplied: bool,
+    #[command(flatten)]
+    released: ReleasedFlags,
 
     /// What `gate`, `fix` or a test program asks for. Standard output then has the reply.
     #[arg(long, hide = true)]
@@ -138,20 +138,28 @@ fn crowded(verdict: &Verdict) -> Option<String> {
 
 impl Verify {
     pub(super) fn is_cargo_test(&self) -> bool {
-        matches!(self.request, Some(Request::Tests { .. }))
+        self.tests().is_some()
     }
 
-    fn comparison(&self) -> Option<&Comparison> {
-        if let Some(Request::Compare(comparison)) = &self.request { Some(comparison) } else { None }
+    fn tests(&self) -> Option<TestFilter> {
+        if let Some(Request::Tests(filter)) = &self.request { Some(filter.clone()) } else { self.released.tests() }
+    }
+
+    fn is_comparison(&self) -> bool {
+        self.released.for_comparison || matches!(self.request, Some(Request::Compare(_)))
+    }
+
+    fn comparison(&self) -> Comparison {
+        if let Some(Request::Compare(comparison)) = &self.request { comparison.clone() } else { self.released.comparison() }
     }
 
     /// What is tested, with the manifests of `--from`.
     fn what(&self, config: &Config) -> What {
         let mut what = if self.is_cargo_test() { self.what.or_configured(config) } else { self.what.or_here(config) };
-        let is_supplied = self.from_supplied || self.comparison().is_some_and(|comparison| comparison.is_old_supplied);
+        let Comparison { is_old_supplied: is_supplied, releases, .. } = self.comparison();
         what.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
-        what.rendered = self.comparison().map(|comparison| comparison.releases.clone()).unwrap_or_default();
-        what.on_build_error = if self.comparison().is_some() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
+        what.rendered = releases;
+        what.on_build_error = if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
         what.applications.clone_from(&self.applications.workloads);
         what
     }
@@ -159,14 +167,14 @@ impl Verify {
     /// The same with the applications of the config file. `gate` and `fix` decide on those themselves.
     fn what_runs(&self, config: &Config) -> What {
         let mut what = self.what(config);
-        if what.applications.is_none() && self.comparison().is_none() {
+        if what.applications.is_none() && !self.is_comparison() {
             what.applications.clone_from(&config.run_applications);
         }
         what
     }
 
     pub(super) fn documents(&self, config: &Config) -> Result<Documents, Problem> {
-        if self.comparison().is_some() {
+        if self.is_comparison() {
             return Ok(Documents::new());
         }
         self.documents.read(config, &self.what(config).selection().names(config)?)
@@ -214,7 +222,7 @@ impl Verify {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let mut config = arguments.config()?;
         (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
-        config.uses = self.comparison().and_then(|comparison| comparison.uses.clone()).unwrap_or(config.uses);
+        config.uses = self.comparison().uses.unwrap_or(config.uses);
         // A limit that is not met needs its cause.
         config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
@@ -224,14 +232,18 @@ impl Verify {
             &what,
             &config,
             |runtime, events| {
-                if self.comparison().is_some() { waits_sent(runtime, events) } else { shown(runtime, events, arguments.color) }
+                if matches!(self.request, Some(Request::Compare(_))) {
+                    waits_sent(runtime, events)
+                } else {
+                    shown(runtime, events, arguments.color)
+                }
             },
             self.keep,
             keeping,
         )?;
         let mut coverage = documents::coverage(&session, documents);
         let mut cases = session.wait_for(self.cases(&session.subjects, &config));
-        let mut plan = Plan::select(self.request.as_ref(), &what.place, &mut cases);
+        let mut plan = Plan::select(self.tests(), &what.place, &mut cases);
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
             let is_its_event = |event| cases[index].tagged_event() == Some(event);
             // Only the whole run can leave a limit unmeasured.
@@ -303,7 +315,7 @@ impl Verify {
         // An event that was asked for gets an answer, even if it cannot happen.
         let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
         let (asked, others) = possible.into_iter().partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
-        let unchanged = self.comparison().map_or(&[][..], |comparison| &comparison.unchanged);
+        let unchanged = &self.comparison().unchanged;
         Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
     }
 
@@ -381,7 +393,7 @@ impl Verify {
         let send = |message: Message| message.send().context("standard output cannot be written to");
         match &self.request {
             None => print(&text())?,
-            Some(Request::Tests { .. }) => send(Message::Report(text()))?,
+            Some(Request::Tests(_)) => send(Message::Report(text()))?,
             Some(Request::Compare(_)) => send(Message::Finished { results: session.results(&run.verdict), reason: run.exit().reason })?,
         }
         for report in &self.reports {

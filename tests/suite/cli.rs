@@ -285,7 +285,7 @@ fn two_runs_at_once_do_not_meet() {
 #[case::another_version("99.0.0", "redis-conformance 99.0.0")]
 #[case::a_missing_path(env!("CARGO_PKG_VERSION"), "./absent does not exist")]
 fn a_request_that_fails_gets_one_typed_reply(#[case] version: &str, #[case] words: &str) {
-    let request = serde_json::json!({ "redis-conformance": version, "body": { "Tests": { "skipped": [] } } });
+    let request = serde_json::json!({ "redis-conformance": version, "body": { "Tests": { "Skip": [] } } });
     let output = run(&["verify", &format!("--request={request}"), "./absent"]);
     let reply: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one line of JSON");
     assert_eq!((output.status.code(), reply["redis-conformance"].as_str()), (Some(2), Some(env!("CARGO_PKG_VERSION"))));

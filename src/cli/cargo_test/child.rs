@@ -2,7 +2,7 @@
 
 use crate::{
     base::trust::Trust,
-    scenario::protocol::{Call, Ended, Request, TestOutcome},
+    scenario::protocol::{Call, Ended, Request, TestFilter, TestOutcome},
     verdicts::Exit,
 };
 use anyhow::Context as _;
@@ -30,7 +30,8 @@ impl TargetRun {
         let Self { target, arguments, skipped, trust, mut waiting } = self;
         let (mut tests_by_note, mut has_failed_test) = (BTreeMap::<String, Vec<String>>::new(), false);
         let mut are_all_ignored = true;
-        let call = Call { request: Request::Tests { skipped }, arguments: &arguments, folder: Path::new("."), trust: &trust, shows_log };
+        let request = Request::Tests(TestFilter::new(waiting.keys().cloned().collect(), skipped));
+        let call = Call { request, arguments: &arguments, folder: Path::new("."), trust: &trust, shows_log };
         let run = call.run(|test, outcome| {
             // An operator may add events that were not listed. The exit code covers them.
             let Some(sender) = waiting.remove(&test) else { return };

@@ -6,7 +6,7 @@ mod plan;
 
 use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, target};
 use crate::{
-    scenario::protocol::{PROGRAM, Request, TestOutcome},
+    scenario::protocol::{PROGRAM, Request, TestFilter, TestOutcome},
     verdicts::Exit,
 };
 use anyhow::Context as _;
@@ -60,7 +60,7 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
     let has_flag = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
     let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
     if let Ok(Arguments { command: Command::Verify(verify), .. }) = &mut parsed {
-        verify.request = Some(Request::Tests { skipped: Vec::new() });
+        verify.request = Some(Request::Tests(TestFilter::Skip(Vec::new())));
     }
     let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else { return Ok(Exit::Usage.into()) };
     let what = verify.check(parsed)?;

@@ -5,7 +5,7 @@ use crate::{
     report::Run,
     scenario::{
         case::{Case, VARIANT},
-        protocol::{Message, Request, TestOutcome},
+        protocol::{Message, TestFilter, TestOutcome},
     },
     verdicts::{ScenarioResult, survival::Event},
 };
@@ -47,10 +47,10 @@ pub(in crate::cli) struct Plan {
 
 impl Plan {
     /// Removes the cases of skipped tests, and plans the others.
-    pub(in crate::cli) fn select(request: Option<&Request>, place: &Place, cases: &mut Vec<Case>) -> Self {
+    pub(in crate::cli) fn select(filter: Option<TestFilter>, place: &Place, cases: &mut Vec<Case>) -> Self {
         let mut plan = Self::default();
-        let Some(Request::Tests { skipped }) = request else { return plan };
-        let skipped = cases.extract_if(.., |case| skipped.contains(&Test::of(case, place).name));
+        let Some(filter) = filter else { return plan };
+        let skipped = cases.extract_if(.., |case| !filter.selects(&Test::of(case, place).name));
         plan.skipped_events = skipped.filter_map(|case| case.tagged_event()).collect();
         plan.tests = cases.iter().map(|case| Test::of(case, place)).collect();
         for (index, test) in plan.tests.iter().enumerate() {

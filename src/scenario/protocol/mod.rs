@@ -9,7 +9,7 @@ mod request;
 
 pub(crate) use child::{Call, Ended, PROGRAM};
 pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
-pub(crate) use request::{Comparison, Request};
+pub(crate) use request::{Comparison, Request, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

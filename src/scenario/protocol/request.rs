@@ -13,7 +13,30 @@ pub(crate) enum Request {
     /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with the results.
     Compare(Comparison),
     /// Test all that the config file names. The reply has the outcome of each test as it comes.
-    Tests { skipped: Vec<String> },
+    Tests(TestFilter),
+}
+
+/// The tests that run, by their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum TestFilter {
+    Only(Vec<String>),
+    Skip(Vec<String>),
+}
+
+impl TestFilter {
+    /// Names the skipped tests, so that events which only the run finds still run. Linux limits an argument to 128 KiB, so a long list
+    /// gives way to a shorter one of the selected tests.
+    pub(crate) fn new(selected: Vec<String>, skipped: Vec<String>) -> Self {
+        let is_long = skipped.iter().map(String::len).sum::<usize>() > 64 * 1024;
+        if is_long && selected.len() < skipped.len() { Self::Only(selected) } else { Self::Skip(skipped) }
+    }
+
+    pub(crate) fn selects(&self, name: &String) -> bool {
+        match self {
+            Self::Only(names) => names.contains(name),
+            Self::Skip(names) => !names.contains(name),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -44,5 +67,18 @@ impl FromStr for Request {
 
     fn from_str(text: &str) -> Result<Self, DecodeError> {
         decode(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    fn a_request_for_one_or_all_but_one_of_many_tests_is_short(#[values(1, 9_999)] count: usize) {
+        let names: Vec<String> = (0..10_000).map(|number| format!("local::deploy-{number}::pod-deleted")).collect();
+        let filter = TestFilter::new(names[..count].to_vec(), names[count..].to_vec());
+        assert!(filter.selects(&names[0]) && !filter.selects(&names[9_999]));
+        assert!(Request::Tests(filter).argument().unwrap().len() < 200);
     }
 }

@@ -1,0 +1,44 @@
+//! The hidden flags by which earlier versions of `gate`, `fix` and test programs start `verify`.
+
+use crate::{
+    config_file::Use,
+    scenario::protocol::{Comparison, TestFilter},
+};
+use clap::Args;
+use std::collections::BTreeMap;
+
+// Each means the same as its part of a request.
+#[derive(Debug, Args)]
+pub(super) struct ReleasedFlags {
+    #[arg(long, hide = true)]
+    pub(super) for_comparison: bool,
+
+    #[arg(long, hide = true, requires = "from")]
+    from_supplied: bool,
+
+    #[arg(long, hide = true, value_parser = |text: &str| serde_json::from_str::<BTreeMap<String, Use>>(text))]
+    uses: Option<BTreeMap<String, Use>>,
+
+    #[arg(long, hide = true)]
+    unchanged: Vec<String>,
+
+    #[arg(long, hide = true, allow_hyphen_values = true)]
+    render: Vec<String>,
+
+    #[arg(long, hide = true)]
+    cargo_test: bool,
+
+    #[arg(long, hide = true, requires = "cargo_test")]
+    skip_test: Vec<String>,
+}
+
+impl ReleasedFlags {
+    pub(super) fn comparison(&self) -> Comparison {
+        let (uses, unchanged, releases) = (self.uses.clone(), self.unchanged.clone(), self.render.clone());
+        Comparison { uses, unchanged, releases, is_old_supplied: self.from_supplied }
+    }
+
+    pub(super) fn tests(&self) -> Option<TestFilter> {
+        self.cargo_test.then(|| TestFilter::Skip(self.skip_test.clone()))
+    }
+}
