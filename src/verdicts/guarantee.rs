@@ -165,6 +165,7 @@ impl ScenarioResult {
             outcome,
             cause: None,
             gap: None,
+            qualifiers: Vec::new(),
             steps: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),

@@ -11,6 +11,7 @@ mod guarantee;
 pub mod history;
 mod limits;
 mod mutation;
+mod qualifier;
 pub(crate) mod rule_ids;
 mod stored;
 pub(crate) mod survival;
@@ -31,6 +32,7 @@ pub use history::History;
 use history::Span;
 pub(crate) use limits::Limits;
 pub use mutation::{Fate, MutantResult, Mutation};
+pub(crate) use qualifier::Qualifier;
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
 
@@ -99,6 +101,9 @@ pub struct ScenarioResult {
     /// Why it did not try its guarantee. JSON has it among the findings.
     #[serde(skip)]
     pub(crate) gap: Option<Gap>,
+    /// What limits its tick, if it passed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) qualifiers: Vec<Qualifier>,
     /// Each step that was begun, in order.
     pub steps: Vec<StepResult>,
     /// What was measured or found on the way: `RTO 412 ms`, `lost 200 of 200`; one sentence each.

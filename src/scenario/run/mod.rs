@@ -282,7 +282,10 @@ impl Runner {
                 }
             }
         }
-        (Outcome::Passed, begun, None)
+        match world.grounds.unmet.first() {
+            Some(premise) => (Outcome::Skipped { reason: premise.reason() }, begun, None),
+            None => (Outcome::Passed, begun, None),
+        }
     }
 
     fn result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
@@ -297,6 +300,7 @@ impl Runner {
             outcome,
             cause: None,
             gap: None,
+            qualifiers: Vec::new(),
             steps: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),

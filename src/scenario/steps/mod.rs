@@ -26,3 +26,4 @@ pub use failure::{Failure, Step, within_scenario};
 pub use phrase::Phrase;
 pub(crate) use phrase::{nearest, phrases};
 pub use world::World;
+pub(crate) use world::grounds::Premise;

@@ -1,5 +1,6 @@
 //! The state that the steps of one scenario share.
 
+pub(super) mod grounds;
 pub(super) mod history;
 pub(super) mod runtime;
 mod state;
@@ -36,6 +37,7 @@ pub struct World {
     pub(super) engine: Engine,
     pub(super) applications: Applications,
     pub(super) recommendations: Recommendations,
+    pub(crate) grounds: grounds::Grounds,
     pub(crate) state: state::State,
 }
 
@@ -56,6 +58,7 @@ impl World {
             engine: Engine::default(),
             applications: Applications::default(),
             recommendations: Recommendations::default(),
+            grounds: grounds::Grounds::default(),
             state: state::State::default(),
         }
     }
