@@ -20,6 +20,7 @@ mod listed;
 mod messages;
 mod mutants;
 mod predicted;
+mod problems;
 mod progress;
 mod pulls;
 mod recording;
