@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::wait::{at_most, pause},
-    report::{Event, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
+    report::{Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
     scenario::{case::Case, run::Keeping},
     systems::BUILT_INS,
     targets::image::{WITHOUT, is_without_registries},
@@ -146,11 +146,12 @@ impl Demo {
         config.systems.own.retain(|_, _| !self.tour);
         let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
         let of_selection = session.remarks().into_iter().filter(|_| !self.tour);
+        let origins = session.origins(&what);
         let scenarios = if self.tour { Self::run_tour(&mut session)? } else { self.run_scenes(&mut session, &style) };
         let verdict = session.verdict(scenarios);
         let mut run = session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
         run.limited_by = run.verdict.guarantees().into_iter().flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id]).collect();
-        let written = self.report(&run, session.folder());
+        let written = self.report(&run, Extras { origins: &origins, ..Extras::default() }, session.folder());
         let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
         let mut remarks: Vec<String> = session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))).collect();
         remarks.extend(of_selection);
@@ -237,9 +238,12 @@ impl Demo {
     }
 
     /// Writes the page to hand over, and what else was asked for.
-    fn report(&self, run: &Run, folder: &Path) -> Result<PathBuf, Problem> {
+    fn report(&self, run: &Run, extras: Extras<'_>, folder: &Path) -> Result<PathBuf, Problem> {
         let page = ReportFile::of(&HTML, folder.join("report.html"));
-        self.reports.iter().chain([&page]).try_for_each(|report| report.write(run))?;
+        self.reports
+            .iter()
+            .chain([&page])
+            .try_for_each(|report| report.write_text(&report.format.render_with(run, extras, &Style::PLAIN)))?;
         Ok(page.path)
     }
 

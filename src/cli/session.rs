@@ -13,7 +13,7 @@ use crate::{
     config_file::Config,
     manifest::LoadOptions,
     report::{
-        Event, Purpose, Run,
+        Event, Origin, Purpose, Run,
         evidence::{Clock, Store, run_id},
         same_redis,
     },
@@ -216,6 +216,12 @@ impl Session {
             bug: panics::any(),
             verdict,
         }
+    }
+
+    /// Where each system comes from. Call it before the scenarios run: files may change meanwhile.
+    pub(super) fn origins(&self, what: &What) -> Vec<Origin> {
+        let selection = what.selection();
+        self.subjects.all.iter().map(|subject| Origin::of(&subject.system, selection.shared_files())).collect()
     }
 
     /// Waits for what must be known before cases are tried.

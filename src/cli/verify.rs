@@ -18,7 +18,7 @@ use crate::{
     config_file::Config,
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
-    report::{Extras, FORMATS, Format, Purpose, Run, Style, nearby},
+    report::{Extras, FORMATS, Format, HTML, Purpose, Run, Style, nearby},
     rules,
     scenario::{
         case::{Case, OldManifests},
@@ -242,6 +242,8 @@ impl Verify {
             keeping,
         )?;
         let mut coverage = documents::coverage(&session, documents);
+        let has_page = self.format == HTML.name || self.reports.iter().any(|report| report.format.name == HTML.name);
+        let origins = if has_page { session.origins(&what) } else { Vec::new() };
         let mut cases = session.wait_for(self.cases(&session.subjects, &config));
         let mut plan = Plan::select(self.tests(), &what.place, &mut cases);
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
@@ -272,7 +274,7 @@ impl Verify {
         // A filter may have left out all that a limit applies to.
         run.unmeasured.take_if(|_| !plan.skipped_events.is_empty());
         documents::redact(&session, &mut coverage);
-        let reported = self.report(&run, &session, Extras { verbose: self.verbose, coverage: &coverage }, arguments);
+        let reported = self.report(&run, &session, Extras { verbose: self.verbose, coverage: &coverage, origins: &origins }, arguments);
         if reported.is_ok() && !session.subjects.all.is_empty() {
             print_error(&format!("evidence: {}", nearby(session.folder())));
             if self.keep {

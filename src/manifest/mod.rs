@@ -16,6 +16,7 @@ pub(crate) use object::{
     expand::expand_within,
     fact::Source,
     files::{is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative},
+    git::Revision,
     guard,
     image::Family,
     index::Index,

@@ -37,6 +37,7 @@ pub use change::Compared;
 pub use demo::Narrator;
 pub use event::{Event, Purpose, Selected};
 pub(crate) use fixed::{FIXED_FORMATS, Fixed, NotFixed, Tried};
+pub(crate) use html::Origin;
 pub use kept::{Stay, Staying, Way, staying_text};
 pub(crate) use listed::{LIST_FORMATS, Listed, Listing, same_redis};
 pub(crate) use mutants::{Answers, answered_json, answered_text};
@@ -125,7 +126,7 @@ pub struct Format<T = Run> {
 }
 
 /// One page for people.
-pub const HTML: Format = Format { name: "html", render: |run, _| html::render(run, &[]) };
+pub const HTML: Format = Format { name: "html", render: |run, _| html::render(run, Extras::default()) };
 
 /// Every format; `--report` and `--format` take their values from here.
 pub const FORMATS: &[Format] = &[
@@ -155,6 +156,7 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
 pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
     pub(crate) coverage: &'a [crate::plan::spec::Coverage],
+    pub(crate) origins: &'a [Origin],
 }
 
 impl Format {
@@ -162,7 +164,7 @@ impl Format {
         match self.name {
             "text" => terminal::render(run, style, extras),
             "json" => json::render(run, extras.coverage),
-            "html" => html::render(run, extras.coverage),
+            "html" => html::render(run, extras),
             _ => (self.render)(run, style),
         }
     }

@@ -1,67 +1,70 @@
-//! A user's document on the page, with the verdict of each guarantee beside its section.
+//! A user's document on the page, with the verdict of each guarantee in one line beside its section.
 
 use super::{
-    guarantee::{anchor, sign_of_scenarios},
-    markdown,
+    Page, markdown,
+    row::Row,
+    text::{plain, prose},
 };
 use crate::{
     plan::spec::{Coverage, Markdown},
-    report::{coverage::summary, terminal::words, violation},
-    verdicts::{Guarantee, REFUTED, finding::Severity},
+    report::{coverage::summary, nearby},
 };
 use maud::{Markup, html};
-use std::collections::{BTreeSet, HashMap};
 
-pub(super) fn all(coverage: &Coverage, guarantees: &[Guarantee<'_>]) -> Markup {
-    let own = guarantees.iter().filter(|guarantee| guarantee.system == coverage.system);
-    let by_id: HashMap<&str, &Guarantee<'_>> = own.map(|guarantee| (guarantee.id.as_str(), guarantee)).collect();
+/// Every document of the run with the id of its element and its system.
+pub(super) fn each(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str, &Markdown)> {
+    let documents = coverage.iter().flat_map(|coverage| coverage.documents.iter().map(|document| (coverage.system.as_str(), document)));
+    documents.enumerate().map(|(index, (system, document))| (format!("document_{}", index + 1), system, document))
+}
+
+/// Its first heading if that is the only one of its level, or else the name of its file.
+pub(super) fn title(document: &Markdown) -> String {
+    match &document.sections[..] {
+        [first, others @ ..] if others.iter().all(|other| other.level > first.level) => first.heading.clone(),
+        _ => nearby(&document.path),
+    }
+}
+
+pub(super) fn all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
     html! {
-        @for document in &coverage.documents {
-            section.document {
-                h2 { (coverage.system) " · " (document.path.display()) }
-                p.quiet { (summary(document)) }
-                div.text { (markdown::render(&document.preamble)) }
-                @for index in 0..document.sections.len() { (section(document, index, &by_id)) }
+        @for (id, system, document) in each(coverage) {
+            section.document id=(id) {
+                h2 { "Document " small { (nearby(&document.path)) " · " (summary(document)) } }
+                div.card {
+                    div.text { (markdown::render(&document.preamble)) }
+                    @for index in 0..document.sections.len() { (section(page, system, document, index)) }
+                }
             }
         }
     }
 }
 
-fn section(document: &Markdown, index: usize, by_id: &HashMap<&str, &Guarantee<'_>>) -> Markup {
+fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> Markup {
     let section = &document.sections[index];
+    let row = |id: &str| page.rows().find(|row| row.guarantee.is_some_and(|guarantee| guarantee.system == system && guarantee.id == id));
+    let not_run: Vec<&str> = section.guarantees.iter().map(String::as_str).filter(|id| row(id).is_none()).collect();
+    let is_covered_by_parent = section.guarantees.is_empty() && document.covering(index).is_some();
     html! {
-        div.part.uncovered[document.is_uncovered(index)] {
+        div.part.uncovered[document.is_uncovered(index)].covered[is_covered_by_parent] {
             div.text {
                 h3 class=(section.level) { (section.heading) " " small { "line " (section.place.line) } }
                 (markdown::render(&section.body))
             }
             aside {
-                @for id in &section.guarantees {
-                    @if let Some(guarantee) = by_id.get(id.as_str()) { (verdict(guarantee)) }
-                    @else { p.quiet { b { (id) } " not tested: not selected for this run" } }
-                }
-                @if document.is_uncovered(index) { p.odd { "No guarantee covers this section." } }
-                @if let Some(parent) = document.covering(index).filter(|_| section.guarantees.is_empty()) {
-                    p.quiet { "See “" (parent.heading) "” above." }
-                }
+                @for row in section.guarantees.iter().filter_map(|id| row(id)) { (verdict(row)) }
+                @if !not_run.is_empty() { p.quiet { "Not selected for this run: " (not_run.join(", ")) } }
+                @if document.is_uncovered(index) { p { "No guarantee" } }
             }
         }
     }
 }
 
-fn verdict(guarantee: &Guarantee<'_>) -> Markup {
-    let violated = guarantee.scenarios.iter().find(|scenario| scenario.citation().is_some());
-    let rows = violated.into_iter().flat_map(|scenario| violation::rows(scenario));
-    let notes = guarantee.scenarios.iter().flat_map(|scenario| &scenario.notes).filter(|note| note.starts_with(REFUTED));
-    let warnings =
-        guarantee.scenarios.iter().flat_map(|scenario| &scenario.findings).filter(|finding| finding.severity == Severity::Warning);
-    let caveats: BTreeSet<&String> = notes.chain(warnings.map(|warning| &warning.text)).collect();
+/// The line is cut at its end, so what limits the verdict comes before the promise.
+fn verdict(row: &Row<'_>) -> Markup {
+    let text = row.qualifiers.iter().chain([&row.text]).map(String::as_str).collect::<Vec<_>>().join(" · ");
     html! {
-        p {
-            (sign_of_scenarios(guarantee.standing, &guarantee.scenarios)) " " a href={ "#" (anchor(guarantee)) } { b { (guarantee.id) } }
-            " " (guarantee.promise) " " small { (words(guarantee)) }
+        p class={ "line " (row.mark.class()) } {
+            (row.mark.sign()) " " (row.link()) " " span.promise title=(plain(&text)) { (prose(&text)) } " " span.word { (row.mark.word()) }
         }
-        @for caveat in caveats { p.odd { (caveat) } }
-        dl { @for (name, text) in rows.filter(|(name, _)| matches!(*name, "seen" | "manifest" | "fix" | "caution")) { dt { (name) } dd { (text) } } }
     }
 }

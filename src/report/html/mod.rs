@@ -1,99 +1,137 @@
-//! The report as one page for people: it needs no script and nothing from outside, and has a picture of every fault.
+//! The report as one page for people. It loads nothing, and its script only adds the filter.
 
+mod card;
 mod document;
-mod guarantee;
+mod header;
+mod mark;
 mod markdown;
 mod picture;
+mod row;
+mod scenario;
 mod svg;
+mod text;
 
 use super::{
-    Predicted, Run, Style,
-    causes::{Reason, reasons},
-    caveats, diagnostic,
-    style::{Paint, first_large, harmless, plural, seconds},
+    Extras, Predicted, Run, Style, caveats, command_line, diagnostic, nearby, shared,
+    style::{harmless, plural},
     survival,
-    terminal::{common_notes, documents, nearby, paint_of},
+    terminal::common_notes,
 };
-use crate::{
-    plan::spec::Coverage,
-    verdicts::{Ending, Guarantee, Outcome, Reported, ScenarioResult, Standing},
-};
+use crate::verdicts::{Ending, Guarantee};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use card::Card;
+pub(crate) use header::Origin;
+use mark::Mark;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub(super) use picture::summary as seen;
-use std::{collections::BTreeSet, time::Duration};
+use row::{Group, Row};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use text::{facts, plain, prose};
 
-/// Even if a text found a way to be more than text, nothing would be loaded, run or sent.
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
+const STYLE: &str = include_str!("style.css");
+const SCRIPT: &str = include_str!("page.js");
+/// So many problems fit on the first screen.
+const FIRST_PROBLEMS: usize = 3;
 
 /// What all parts of the page are made from.
 struct Page<'a> {
     run: &'a Run,
+    groups: Vec<Group<'a>>,
+    cards: Vec<Card<'a>>,
     /// Notes that are reported once.
-    common: &'a BTreeSet<String>,
-    reasons: &'a [Reason<'a, 'a>],
-    /// Those whose pictures stand at the top.
-    shown: Vec<&'a ScenarioResult>,
+    common: BTreeSet<String>,
 }
 
-/// Writes the whole page.
-pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
-    let guarantees = run.verdict.guarantees();
-    let (common, reasons) = (common_notes(&guarantees), reasons(&guarantees));
-    let (ending, counts) = (run.exit(), run.verdict.counts());
-    let page = Page { run, common: &common, reasons: &reasons, shown: highlights(run) };
+impl<'a> Page<'a> {
+    fn rows(&self) -> impl Iterator<Item = &Row<'a>> {
+        self.groups.iter().flat_map(|group| &group.rows)
+    }
+
+    /// How many rows have each mark.
+    fn counts(&self) -> BTreeMap<Mark, usize> {
+        let mut counts = BTreeMap::new();
+        for row in self.rows() {
+            *counts.entry(row.mark).or_default() += 1;
+        }
+        counts
+    }
+
+    /// How many rows are guarantees, and how many are events.
+    fn sizes(&self) -> (usize, usize) {
+        let guarantees = self.rows().filter(|row| row.guarantee.is_some()).count();
+        (guarantees, self.rows().count() - guarantees)
+    }
+
+    /// In the order of the run.
+    fn systems(&self) -> Vec<&'a str> {
+        let mut seen = BTreeSet::new();
+        self.run.verdict.scenarios.iter().map(|scenario| scenario.system.as_str()).filter(|system| seen.insert(*system)).collect()
+    }
+}
+
+/// Writes the page of `verify` and `demo`.
+pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
+    let (guarantees, findings) = (run.verdict.guarantees(), run.verdict.findings());
+    // What an event did is told by its findings.
+    let mut promises = guarantees.clone();
+    promises.retain(|guarantee| !survival::has_event_table(guarantee));
+    let page = Page {
+        run,
+        groups: row::groups(run, &guarantees, &findings),
+        cards: card::of_run(&run.verdict, &promises, &findings),
+        common: common_notes(&guarantees),
+    };
+    let (rows, hints) = (Vec::from_iter(page.rows()), diagnostic::hints(&run.verdict.hints()));
     let body = html! {
         (svg::patterns())
-        header {
-            h1 { span class=(class(paint_of(ending.exit, run.verdict.is_fully_tested()))) { (first_large(ending.reason.trim_start_matches("--require: "))) } }
-            p.quiet {
-                (ending.exit.words()) " (exit " (ending.exit.code()) "): " (plural(counts.guarantees, "guarantee")) " in " (plural(counts.scenarios, "scenario")) " on target " (run.target)
-                ", " (run.started.replace('T', " ").split('.').next().unwrap_or_default()) " UTC, in " (seconds(run.took))
-            }
-            (wrong(&reasons))
-        }
+        (header::of_run(&page, extras))
         main {
-            (survivals(run))
-            @for coverage in coverage { (document::all(coverage, &guarantees)) }
-            (faults(&page))
-            @for document in documents(&guarantees) { (section(&page, document)) }
-            (caveats(&guarantees))
-            (untried(&reasons))
+            (card::section(&page.cards, &rows, FIRST_PROBLEMS, hints.as_deref()))
+            (row::section(&page))
+            (caveats(&page, &guarantees))
+            (document::all(&page, extras.coverage))
         }
-        footer { (repeated(run)) (versions(run, &common)) }
+        (footer(&page))
     };
-    with_head(&ending, &body)
+    with_head(&header::name(&page.systems()), &run.exit(), &body)
 }
 
 /// Writes the page of `check`.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
-    let ending = predicted.exit();
+    let (ending, cards) = (predicted.exit(), card::of_faults(&shared::group(&predicted.findings)));
+    let name = header::name(&Vec::from_iter(predicted.deployments.iter().map(|deployment| deployment.name.as_str())));
     let body = html! {
-        header { h1 { span class=(class(paint_of(ending.exit, true))) { (first_large(&ending.reason)) } } }
-        main { (list(&predicted.findings)) @if let Some(hints) = diagnostic::hints(&predicted.hints) { p.quiet { (hints) } } }
+        (header::frame(&name, "checked", &ending, cards.is_empty(), &html! {}))
+        main { (card::section(&cards, &[], cards.len(), diagnostic::hints(&predicted.hints).as_deref())) }
     };
-    with_head(&ending, &body)
+    with_head(&name, &ending, &body)
 }
 
-fn with_head(ending: &Ending, body: &Markup) -> String {
+fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
+    // Even if a text found a way to be more than text, nothing would be loaded, run or sent.
+    let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
+    let policy =
+        format!("default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri 'none'; form-action 'none'");
     let html = html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
-                meta http-equiv="Content-Security-Policy" content=(POLICY);
+                meta http-equiv="Content-Security-Policy" content=(policy);
                 meta name="viewport" content="width=device-width";
-                title { (ending.exit.words()) ": " (ending.reason) }
-                style { (PreEscaped(include_str!("style.css"))) }
+                title { (harmless(&plain(&format!("{name}: {}", ending.reason)))) }
+                style { (PreEscaped(STYLE)) }
             }
-            body { (body) }
+            body { (PreEscaped(in_lines(&harmless(&body.0)))) script { (PreEscaped(SCRIPT)) } }
         }
     };
-    in_lines(&harmless(&html.into_string()))
+    html.into_string() + "\n"
 }
 
 /// The page with larger elements on lines of their own, so that two pages can be compared. Texts have no `<` any more.
 fn in_lines(page: &str) -> String {
-    const LARGE: [&str; 14] = ["body", "dd", "details", "div", "figure", "h1", "h2", "h3", "li", "main", "p", "section", "summary", "svg"];
+    const LARGE: [&str; 14] = ["dd", "details", "div", "figure", "h1", "h2", "h3", "h4", "li", "main", "p", "section", "summary", "svg"];
     let mut lines = String::with_capacity(page.len() + page.len() / 16);
     for (number, part) in page.split('<').enumerate() {
         let name = part.split([' ', '>']).next().unwrap_or_default();
@@ -109,189 +147,48 @@ fn in_lines(page: &str) -> String {
     lines
 }
 
-/// What does not hold, each reason once, with a way to the place of each guarantee below.
-fn wrong(reasons: &[Reason<'_, '_>]) -> Markup {
-    let mut wrong: Vec<_> = reasons.iter().filter(|reason| reason.standing > Standing::NotProven && !reason.scenario.is_absent()).collect();
-    wrong.retain(|reason| !reason.guarantees.iter().copied().all(survival::has_event_table));
-    wrong.sort_by_key(|reason| std::cmp::Reverse(reason.standing));
+/// Retries, refuted claims, and the verdicts that are about our example servers.
+fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
+    let sections = Vec::from_iter(caveats::sections(guarantees));
+    let link = |guarantee: &Guarantee<'_>| page.rows().find(|row| row.is_of(guarantee)).map_or_else(|| html! { (guarantee.id) }, Row::link);
     html! {
-        @if !wrong.is_empty() {
-            h2 { "What does not hold" }
-            ul { @for reason in wrong {
-                li {
-                    (guarantee::sign_of(reason.standing)) " "
-                    @if reason.scenario.is_blocked() { (reason.text()) } @else {
-                        (links(&reason.guarantees))
-                        @if let Some((first, snippet)) = reason.snippet() { ": " (first) pre { (snippet) } }
-                        @else if let [guarantee] = reason.guarantees[..] { " " (guarantee.promise) } @else { ": " (reason.text()) }
-                    }
-                    @if !reason.blocked.is_empty() { " (blocks " (links(&reason.blocked)) ")" }
-                }
-            } }
-        }
-    }
-}
-
-/// What could not be tried, each reason once.
-fn untried(reasons: &[Reason<'_, '_>]) -> Markup {
-    let of = |wanted: fn(&Reason<'_, '_>) -> bool| reasons.iter().filter(|reason| wanted(reason)).collect::<Vec<_>>();
-    html! {
-        @for (title, reasons) in [("Not tested: the manifests do not contain it", of(|reason| reason.scenario.is_absent())), ("Not tested: something is missing here", of(|reason| reason.standing == Standing::NotProven))] {
-            @if !reasons.is_empty() {
-                section {
-                    h2 { (title) }
-                    ul { @for reason in reasons {
-                        li { (links(&reason.guarantees)) " " @if let Outcome::Unsupported { capability, .. } = &reason.scenario.outcome { (capability) ": " } (reason.text()) }
-                    } }
-                }
-            }
-        }
-    }
-}
-
-/// The scenario of each system whose picture is highlighted: one that does not hold, or else the one in which clients were without Redis for longest.
-fn highlights(run: &Run) -> Vec<&ScenarioResult> {
-    let mut highlights: Vec<(&ScenarioResult, (bool, Duration))> = Vec::new();
-    for scenario in &run.verdict.scenarios {
-        let Some(outage) = scenario.history.as_ref().and_then(|history| history.outage.as_ref()) else { continue };
-        let weight = (scenario.outcome != Outcome::Passed, outage.span.time());
-        match highlights.iter_mut().find(|(known, _)| known.system == scenario.system) {
-            Some(known) if known.1 < weight => *known = (scenario, weight),
-            Some(_) => {}
-            None => highlights.push((scenario, weight)),
-        }
-    }
-    highlights.into_iter().map(|(scenario, _)| scenario).collect()
-}
-
-/// The highlighted pictures.
-fn faults(page: &Page<'_>) -> Markup {
-    html! {
-        @for scenario in &page.shown {
-            @if let Some(history) = &scenario.history {
-                section id=(guarantee::picture(scenario)) {
-                    h2 { "What clients saw" }
-                    p.quiet { (scenario.system) " · " (scenario.guarantee) " " (scenario.promise) }
-                    (guarantee::figure(history))
-                }
-            }
-        }
-    }
-}
-
-/// Refuted claims, and the verdicts that are about our example servers.
-fn caveats(guarantees: &[Guarantee<'_>]) -> Markup {
-    html! {
-        @for (title, lines) in caveats::sections(guarantees) {
+        @if !sections.is_empty() {
             section {
-                h2 { (title) }
-                ul { @for (guarantees, text) in lines { li { (links(&guarantees)) " " (text) } } }
+                h2 { "Caveats" }
+                div.card.notes { @for (title, lines) in &sections {
+                    h3 { (title) }
+                    ul { @for (guarantees, text) in lines {
+                        li { @for (index, guarantee) in guarantees.iter().enumerate() { @if index > 0 { ", " } (link(guarantee)) } ": " (prose(text)) }
+                    } }
+                } }
             }
         }
     }
 }
 
-/// Where the evidence is, and how to come to the same verdict.
-fn repeated(run: &Run) -> Markup {
-    let mut systems: Vec<&str> = run.verdict.scenarios.iter().map(|scenario| scenario.system.as_str()).collect();
-    systems.dedup();
+/// How to come to the same verdict, where the evidence is, and what else there is to know of the run as a whole.
+fn footer(page: &Page<'_>) -> Markup {
+    let run = page.run;
     let chosen = run.chosen_by.iter().chain(&run.limited_by).map(String::as_str);
     let required = run.required.iter().flat_map(|event| ["--require", event.name()]);
-    let strict = run.strict.then_some("--strict");
-    let words = ["verify"].into_iter().chain(systems).chain(chosen).chain(required).chain(strict);
+    let words = ["verify"].into_iter().chain(page.systems()).chain(chosen).chain(required).chain(run.strict.then_some("--strict"));
     let evidence = run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
+    let mut about = vec![("run again", command_line(words))];
+    about.extend(evidence.map(|folder| ("evidence folder", nearby(folder))));
+    about.push(("result", format!("exit code {} of redis-conformance {}, run {}", run.exit().exit.code(), run.version, run.id)));
+    let remarks = Vec::from_iter(run.verdict.remarks.iter().chain(&page.common));
     html! {
-        h2 { "Run it again" }
-        p { code { (super::command_line(words)) } }
-        @if let Some(folder) = evidence { p { "Logs, objects and every write: " code { (nearby(folder)) } } }
-    }
-}
-
-/// What ran, to the byte where that is known, and what else there is to know of the run as a whole.
-fn versions(run: &Run, common: &BTreeSet<String>) -> Markup {
-    html! {
-        h2 { "Versions and remarks" }
-        ul {
-            li { "redis-conformance " (run.version) ", run " (run.id) }
-            @for remark in run.verdict.remarks.iter().chain(common) { li { (remark) } }
-        }
-    }
-}
-
-fn links(guarantees: &[&Guarantee<'_>]) -> Markup {
-    html! {
-        @for (number, guarantee) in guarantees.iter().enumerate() {
-            @if number > 0 { ", " }
-            a href=(format!("#{}", guarantee::anchor(guarantee))) { (guarantee.id) }
-        }
-    }
-}
-
-/// The table of what each Redis keeps, with a row for each event.
-fn survivals(run: &Run) -> Markup {
-    let findings = run.verdict.findings();
-    html! {
-        @for redis in run.verdict.survivals() {
-            section {
-                h2 { (survival::name(&redis)) " in " (redis.system) }
-                table.survival { @for row in survival::rows(&redis, &findings) {
-                    tr {
-                        th scope="row" { (row.event) }
-                        td {
-                            span class=(class(row.paint)) { (row.words) }
-                            @for index in row.findings { " " a href={ "#finding-" (index + 1) } { (diagnostic::references(&[index])) } }
-                            @for line in row.details { div { small { (line) } } }
-                        }
-                        td.quiet { (row.down.unwrap_or_default()) }
+        footer id="command" {
+            h2 { "This run" }
+            div.card {
+                (facts(&about))
+                @if !remarks.is_empty() {
+                    details.fold.printed {
+                        summary { (plural(remarks.len(), "remark")) }
+                        ul { @for remark in &remarks { li { (prose(remark)) } } }
                     }
-                } }
-                @for clients in survival::clients(&redis) { p.quiet { (clients) } }
-                @if let Some(events) = survival::not_run(run) { p.quiet { (events) } }
-            }
-        }
-        (list(&findings))
-        @if let Some(hints) = diagnostic::hints(&run.verdict.hints()) { p.quiet { (hints) } }
-    }
-}
-
-fn list(findings: &[Reported]) -> Markup {
-    html! {
-        @if !findings.is_empty() {
-            section {
-                h2 { "Findings" }
-                @for (index, reported) in findings.iter().enumerate() {
-                    @let finding = &reported.finding;
-                    h3 id={ "finding-" (index + 1) } {
-                        (diagnostic::references(&[index])) " " span class=(class(diagnostic::paint(finding.severity))) { (finding.label()) }
-                        " " small { (finding.subject) }
-                    }
-                    p { (finding.text) }
-                    @if let Some(citation) = &finding.citation { p.quiet { (citation) } }
-                    @if let Some(source) = diagnostic::source(reported, None) { pre { (source) } }
-                    dl { @for (name, text) in finding.notes() { dt { (name) } dd { @if matches!(name, "evidence" | "values") { pre { (text) } } @else { (text) } } } }
                 }
             }
-        }
-    }
-}
-
-/// The class of elements of that colour.
-fn class(paint: Paint) -> &'static str {
-    match paint {
-        Paint::Good => "good",
-        Paint::Bad => "bad",
-        _ => "odd",
-    }
-}
-
-fn section(page: &Page<'_>, document: &[Guarantee<'_>]) -> Markup {
-    html! {
-        section {
-            h2 {
-                // What the table above says is not said again.
-                @if document.iter().all(survival::has_event_table) { "How " (document[0].system) " was tested" } @else { (document[0].system) " · " (document[0].feature) }
-            }
-            @for guarantee in document { (guarantee::details(page, guarantee)) }
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Draws the picture of a fault as SVG within the page: it scales along the time only, so that texts keep their size.
 
-use super::picture::{BESIDE, Fate, Flag, Label, Lane, Measure, Part, Picture};
+use super::{
+    picture::{BESIDE, Fate, Flag, Label, Lane, Measure, Part, Picture},
+    text::plain,
+};
 use crate::verdicts::history::{EventKind, State};
 use maud::{Markup, html};
 use std::fmt::Write as _;
@@ -39,7 +42,7 @@ pub(super) fn draw(picture: &Picture) -> Markup {
     html! {
         svg.picture role="img" width="100%" height=(height) {
             title { "What happened over time" }
-            desc { (picture.summary) }
+            desc { (plain(&picture.summary)) }
             @for tick in &picture.ticks {
                 line.grid x1=(x(tick.at)) x2=(x(tick.at)) y1=(top) y2=(bottom + 4) {}
             }
@@ -56,6 +59,17 @@ pub(super) fn draw(picture: &Picture) -> Markup {
     }
 }
 
+/// The acknowledged writes alone, small enough for a line of text.
+pub(super) fn sparkline(picture: &Picture) -> Markup {
+    html! {
+        @if let Some(Fate { columns, .. }) = picture.fates.first().filter(|fate| !fate.columns.is_empty()) {
+            svg.spark width="72" height="16" viewBox={ "0 0 " (columns.len()) " 100" } preserveAspectRatio="none" aria-hidden="true" {
+                path.acknowledged d=(outline(columns)) {}
+            }
+        }
+    }
+}
+
 /// How a server's state is drawn, for the legend.
 pub(super) fn swatch(state: State) -> Markup {
     html! {
@@ -64,7 +78,7 @@ pub(super) fn swatch(state: State) -> Markup {
 }
 
 /// A share of the width.
-fn x(share: f64) -> String {
+pub(super) fn x(share: f64) -> String {
     format!("{:.2}%", share * 100.0)
 }
 
@@ -222,7 +236,7 @@ fn text_of(flag: &Flag) -> Markup {
     html! {
         svg class=(class) x=(x(flag.label.at)) y=(top_of(flag) + 7) width="1" height="1" overflow="visible" {
             path d=(sign) {}
-            text x=(beside) y="4.5" text-anchor=(anchor) { (flag.label.text) }
+            text x=(beside) y="4.5" text-anchor=(anchor) { (plain(&flag.label.text)) }
         }
     }
 }

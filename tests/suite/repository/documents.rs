@@ -19,8 +19,30 @@ fn a_violation_has_its_section_its_line_and_its_change_in_every_format() {
         ["document  \"Running the till\", section \"Size\" (till.md:7)", "expected  Redis requests", "seen   ", "manifest  redis.yaml:15"];
     repository.run(&format!("verify till{reports}")).is(1, &rows);
     for format in formats {
-        repository.shell(&format!("cat {format} && ! grep made-up {format}")).is(0, &["till.md:7", "`cpu: 50m` and `memory: 128Mi`"]);
+        let fix = if format == "html" { "<code>cpu: 50m</code> and <code>memory: 128Mi</code>" } else { "`cpu: 50m` and `memory: 128Mi`" };
+        repository.shell(&format!("cat {format} && ! grep made-up {format}")).is(0, &["till.md:7", fix]);
     }
+}
+
+#[rstest]
+#[case::committed("true", Some(false))]
+#[case::other_files_changed("echo more >> till.md; touch notes.yaml", Some(false))]
+#[case::edited("echo '# more' >> k8s/redis.yaml", Some(true))]
+#[case::staged("echo '# more' >> k8s/redis.yaml; git add -A", Some(true))]
+#[case::added("sed s/first/second/ k8s/first.yaml > k8s/second.yaml", Some(true))]
+#[case::deleted("rm k8s/first.yaml", Some(true))]
+#[case::untracked("git rm -qr --cached k8s; git commit -qm untrack", None)]
+#[case::outside_git("rm -rf .git", None)]
+fn the_page_names_the_commit_of_the_manifests(#[case] change: &str, #[case] has_changes: Option<bool>) {
+    let repository = till("mkdir k8s && mv redis.yaml k8s && sed -i s/redis.yaml/k8s/ redis-conformance.yaml");
+    repository.write(&[("k8s/first.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}\n")]);
+    repository.commit();
+    let commit = repository.shell("git rev-parse HEAD").stdout;
+    repository.shell(change).passes();
+    let page = repository.run("verify till --guarantee TILL-1 --format html");
+    page.is(0, &[">Running the till</a>"]);
+    let shown = page.stdout.contains("<dt>Revision").then(|| page.stdout.contains("with uncommitted changes"));
+    assert_eq!((shown, page.stdout.contains(commit.trim())), (has_changes, has_changes.is_some()));
 }
 
 #[rstest]

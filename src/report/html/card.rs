@@ -1,0 +1,237 @@
+//! The list of what to fix: one card for each cause, with its fix in plain sentences and its evidence folded.
+
+use super::{
+    mark::Mark,
+    row::Row,
+    text::{facts, place, prose, sentence},
+};
+use crate::{
+    manifest::Place,
+    report::{
+        Style,
+        causes::{Reason, reasons},
+        first_large,
+        problems::{Problem, Source, Urgency, to_fix},
+        shared::Shared,
+    },
+    verdicts::{
+        Guarantee, Outcome, Reported, ScenarioResult, Verdict,
+        finding::{Finding, Severity},
+    },
+};
+use maud::{Markup, html};
+
+/// The most columns of a heading, and of a line in the fold. The evidence folder has the rest.
+const LONGEST_HEADING: usize = 280;
+const LONGEST_LINE: usize = 2000;
+/// The most rows that a card links to. Each row links back.
+const MOST_LINKS: usize = 8;
+
+/// One cause.
+pub(super) struct Card<'a> {
+    /// From 1.
+    number: usize,
+    mark: Mark,
+    text: String,
+    /// The object that it is about.
+    subject: Option<String>,
+    places: Vec<&'a Place>,
+    findings: Vec<&'a Finding>,
+    /// Lines for the config file.
+    snippet: Option<String>,
+    /// What its findings do not have, for the fold.
+    details: Vec<(&'static str, String)>,
+    /// The first scenario that did not pass for this reason.
+    failure: Option<&'a ScenarioResult>,
+    guarantees: Vec<&'a Guarantee<'a>>,
+    /// The indices of its findings among those of the run.
+    indices: Vec<usize>,
+}
+
+/// The problems in the order in which to fix them, then the reasons for what was not tested.
+pub(super) fn of_run<'a>(verdict: &'a Verdict, guarantees: &'a [Guarantee<'a>], findings: &'a [Reported]) -> Vec<Card<'a>> {
+    let mut cards: Vec<Card<'a>> = to_fix(verdict, guarantees, findings).into_iter().map(Card::of_problem).collect();
+    for reason in reasons(guarantees) {
+        if !cards.iter().filter_map(|card| card.failure).any(|failure| reason.is_of(failure)) {
+            cards.push(Card::of_untested(&reason));
+        }
+    }
+    numbered(cards)
+}
+
+pub(super) fn of_faults<'a>(faults: &[Shared<'a>]) -> Vec<Card<'a>> {
+    numbered(faults.iter().map(|fault| Card::of_fault(fault, &[])).collect())
+}
+
+fn numbered(cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
+    cards.into_iter().zip(1..).map(|(card, number)| Card { number, ..card }).collect()
+}
+
+impl<'a> Card<'a> {
+    fn new(mark: Mark, text: String) -> Self {
+        Self {
+            number: 0,
+            mark,
+            text,
+            subject: None,
+            places: Vec::new(),
+            findings: Vec::new(),
+            snippet: None,
+            details: Vec::new(),
+            failure: None,
+            guarantees: Vec::new(),
+            indices: Vec::new(),
+        }
+    }
+
+    fn of_problem(problem: Problem<'a, 'a>) -> Self {
+        let mark = match problem.urgency {
+            Urgency::Blocker | Urgency::Error => Mark::Violated,
+            Urgency::NoVerdict => Mark::NoVerdict,
+            Urgency::NotTested => Mark::NotTested,
+            Urgency::Warning => Mark::Warning,
+        };
+        let card = match &problem.source {
+            Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
+            Source::Failure(reason) => Self { failure: Some(reason.scenario), ..Self::of_scenario(mark, problem.text(), reason.scenario) },
+            Source::Crash(scenario) => Self::of_scenario(mark, problem.text(), scenario),
+        };
+        Self { guarantees: problem.affected, ..card }
+    }
+
+    fn of_scenario(mark: Mark, text: String, scenario: &'a ScenarioResult) -> Self {
+        let mut details = Vec::from_iter(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
+        details.extend(scenario.errors().filter_map(|error| Some(("source", error.excerpt.as_ref()?.trim().to_owned()))));
+        details.extend(scenario.causes().skip(1).map(|cause| ("also", cause.text.clone())));
+        details.extend(scenario.causes().map(|cause| ("rule", cause.id.clone())));
+        Self { places: scenario.lines().collect(), findings: scenario.errors().collect(), details, ..Self::new(mark, text) }
+    }
+
+    fn of_fault(fault: &Shared<'a>, affected: &[&Guarantee<'_>]) -> Self {
+        let (reported, finding) = (fault.first, &fault.first.finding);
+        let mark = match finding.severity {
+            Severity::Error => Mark::Violated,
+            Severity::Untested => Mark::NotTested,
+            Severity::Warning => Mark::Warning,
+        };
+        let mut details = Vec::from_iter(reported.excerpt.iter().map(|line| ("source", line.trim().to_owned())));
+        details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
+        details.extend(fault.other_locations().into_iter().map(|location| ("also", location)));
+        // The warning of a step has the id of its guarantee, and its scenario as the subject.
+        let is_of_a_rule = affected.iter().all(|guarantee| guarantee.id != finding.id);
+        details.extend(is_of_a_rule.then(|| ("rule", finding.id.clone())));
+        Self {
+            subject: Some(reported.subject()).filter(|subject| is_of_a_rule && !subject.is_empty()),
+            places: finding.place.iter().collect(),
+            findings: vec![finding],
+            details,
+            indices: fault.indices.clone(),
+            ..Self::new(mark, finding.text.clone())
+        }
+    }
+
+    fn of_untested(reason: &Reason<'a, 'a>) -> Self {
+        let (text, snippet) = match (reason.snippet(), &reason.scenario.outcome) {
+            (Some((first, snippet)), _) => (first.to_owned(), Some(snippet.to_owned())),
+            (None, Outcome::Unsupported { capability, .. }) => (format!("The target lacks `{capability}`: {}", reason.text()), None),
+            (None, _) => (reason.text(), None),
+        };
+        Self { snippet, failure: Some(reason.scenario), ..Self::new(Mark::NotTested, text) }
+    }
+
+    pub(super) fn concerns(&self, row: &Row<'_>) -> bool {
+        self.failure.is_some_and(|failure| row.scenarios.iter().any(|scenario| scenario.ends_like(failure)))
+            || self.guarantees.iter().any(|guarantee| row.is_of(guarantee))
+            || self.indices.iter().any(|index| row.findings.contains(index))
+    }
+
+    fn kind(&self) -> &'static str {
+        match self.mark {
+            Mark::Violated => "Error",
+            Mark::Warning => "Warning",
+            Mark::NoVerdict => "No verdict",
+            _ => "Not tested",
+        }
+    }
+
+    /// The link from a row: `Error 1`.
+    pub(super) fn link(&self) -> Markup {
+        let kind = if matches!(self.mark, Mark::Violated | Mark::Warning) { self.kind() } else { "Reason" };
+        html! { a href={ "#problem_" (self.number) } { (kind) " " (self.number) } }
+    }
+
+    /// What is shown below the heading, and what is folded. A fix never stands without the warning that it can lose data.
+    fn notes(&self, heading: &str) -> [Vec<(&'static str, String)>; 2] {
+        let (mut shown, mut folded) = (Vec::<(&str, String)>::new(), Vec::new());
+        let rest = self.text.strip_prefix(heading).unwrap_or(&self.text).trim();
+        let notes = self.findings.iter().flat_map(|finding| finding.notes());
+        let details = self.details.iter().map(|(name, text)| (*name, text.as_str()));
+        for (name, text) in [("seen", rest)].into_iter().chain(notes).chain(details) {
+            let note = (name, text.lines().map(|line| Style::cut(line, LONGEST_LINE)).collect::<Vec<_>>().join("\n"));
+            if text.is_empty() || shown.contains(&note) || folded.contains(&note) {
+                continue;
+            }
+            let is_shown = matches!(name, "fix" | "caution" | "accepted") && shown.iter().all(|(known, _)| *known != name);
+            if is_shown { shown.push(note) } else { folded.push(note) }
+        }
+        [shown, folded]
+    }
+
+    fn render(&self, rows: &[&Row<'_>]) -> Markup {
+        let heading = Style::cut(self.text.lines().next().unwrap_or_default(), LONGEST_HEADING);
+        let [shown, folded] = self.notes(&heading);
+        let concerned = rows.iter().copied().filter(|row| self.concerns(row));
+        let (blocked, affected): (Vec<_>, Vec<_>) = concerned.partition(|row| row.mark == Mark::Blocked && self.mark == Mark::Violated);
+        html! {
+            li class={ "problem card " (self.mark.class()) } id={ "problem_" (self.number) } {
+                span.sign { (self.number) }
+                h3 { (sentence(&heading)) }
+                @for (name, text) in &shown { p { b { (first_large(name)) ":" } " " (prose(text)) } }
+                @if let Some(snippet) = &self.snippet { pre { (snippet) } }
+                p.affects {
+                    span.word { (self.kind()) } " "
+                    @if let Some(subject) = &self.subject { span { (subject) } " " }
+                    (links("Affects", &affected)) (links("Blocks", &blocked))
+                    @for line in &self.places { (place(line)) " " }
+                }
+                @if !folded.is_empty() { details.fold.printed { summary { "Details" } (facts(&folded)) } }
+            }
+        }
+    }
+}
+
+/// A single guarantee comes with its promise.
+fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
+    html! {
+        @if !rows.is_empty() {
+            span {
+                (verb) " "
+                @for (index, row) in rows.iter().take(MOST_LINKS).enumerate() { @if index > 0 { ", " } (row.link()) }
+                @if rows.len() > MOST_LINKS { " and " (rows.len() - MOST_LINKS) " more" }
+                @if rows.len() == 1 && rows[0].guarantee.is_some() { " “" (prose(&rows[0].text)) "”" }
+            }
+            " "
+        }
+    }
+}
+
+/// The first `shown` cards, and the others in a fold.
+pub(super) fn section(cards: &[Card<'_>], rows: &[&Row<'_>], shown: usize, hints: Option<&str>) -> Markup {
+    let (first, others) = cards.split_at(shown.min(cards.len()));
+    let has_errors = cards.iter().any(|card| card.mark == Mark::Violated);
+    html! {
+        @if !cards.is_empty() || hints.is_some() {
+            section {
+                h2 { @if has_errors { "What to fix first" } @else { "What to look at" } }
+                @if !first.is_empty() { ol.problems { @for card in first { (card.render(rows)) } } }
+                @if !others.is_empty() {
+                    details.fold.more.printed {
+                        summary { (others.len()) " more" }
+                        ol.problems start=(first.len() + 1) { @for card in others { (card.render(rows)) } }
+                    }
+                }
+                @if let Some(hints) = hints { p.quiet.hints { (prose(hints)) } }
+            }
+        }
+    }
+}

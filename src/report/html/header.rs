@@ -1,0 +1,159 @@
+//! The top of the page: what was tested, the verdict, and the bar of outcomes.
+
+use super::{
+    Page, document,
+    mark::Mark,
+    svg,
+    text::{prose, sentence},
+};
+use crate::{
+    manifest::{Revision, sources},
+    plan::spec::System,
+    report::{
+        Extras, first_large,
+        style::{plural, seconds},
+        survival,
+    },
+    verdicts::{Ending, Exit},
+};
+use maud::{Markup, html};
+use std::path::PathBuf;
+
+/// More names than this are counted.
+const MOST_NAMES: usize = 3;
+const COMMIT_DIGITS: usize = 10;
+
+/// Where a system comes from.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    system: String,
+    /// The titles of the documents that its guarantees cite.
+    documents: Vec<String>,
+    revision: Option<Revision>,
+}
+
+impl Origin {
+    /// `supplied` are the files of `--with` and `--values`.
+    pub(crate) fn of<'p>(system: &System, supplied: impl Iterator<Item = &'p PathBuf>) -> Self {
+        let mut documents = Vec::new();
+        for guarantee in system.documents.iter().flat_map(|feature| &feature.guarantees) {
+            let title = guarantee.citation().and_then(|citation| citation.document);
+            if let Some(title) = title.filter(|title| !documents.contains(title)) {
+                documents.push(title);
+            }
+        }
+        let is_stored = system.manifests.is_dir() || system.manifests.is_file();
+        let mut revision = None;
+        if is_stored {
+            let mut files = sources(&system.manifests);
+            files.extend(supplied.cloned());
+            revision = Revision::of(&system.manifests, &files);
+        }
+        Self { system: system.name.clone(), documents, revision }
+    }
+}
+
+/// The names of the systems, or their number.
+pub(super) fn name(systems: &[&str]) -> String {
+    match systems {
+        [] | ["."] => "Redis".into(),
+        few if few.len() <= MOST_NAMES => few.join(", "),
+        many => plural(many.len(), "deployment"),
+    }
+}
+
+/// The name and the verdict above `facts`. The verdict is green only if it `is_whole`.
+pub(super) fn frame(name: &str, verdict: &str, ending: &Ending, is_whole: bool, facts: &Markup) -> Markup {
+    let mark = match ending.exit {
+        Exit::Conformant if is_whole => Mark::Holds,
+        Exit::Conformant => Mark::Warning,
+        Exit::Violated => Mark::Violated,
+        Exit::Unusable | Exit::Bug => Mark::NoVerdict,
+        _ => Mark::NotTested,
+    };
+    html! {
+        header class=(mark.class()) {
+            div.title {
+                div { small { "Redis conformance report" } h1 { (name) } }
+                p.verdict { (mark.sign()) " " (first_large(verdict)) }
+            }
+            p.reason { (sentence(&ending.reason)) }
+            (facts)
+        }
+    }
+}
+
+pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
+    let (run, ending) = (page.run, page.run.exit());
+    let redis: Vec<String> = run.verdict.survivals().iter().map(survival::name).collect();
+    let facts = html! {
+        dl.about {
+            (fact("Documents", &documents(extras)))
+            @if redis.len() <= MOST_NAMES { (fact("Redis", &html! { (redis.join(", ")) })) }
+            (fact("Revision", &revisions(extras.origins)))
+            (fact("Target", &html! { (run.target) }))
+            (fact("Started", &html! { (run.started.get(..16).unwrap_or_default().replace('T', " ")) " UTC" }))
+            @if !run.limited_by.is_empty() { (fact("Scope", &html! { a href="#command" { "a selection" } })) }
+        }
+        (bar(page))
+    };
+    let is_whole = run.verdict.is_fully_tested() && page.rows().all(|row| matches!(row.mark, Mark::Holds | Mark::Warning));
+    frame(&name(&page.systems()), &ending.exit.words(), &ending, is_whole, &facts)
+}
+
+/// Nothing if the value is empty.
+fn fact(name: &str, value: &Markup) -> Markup {
+    html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
+}
+
+/// Links to the documents on the page. A system without any has the titles that its guarantees cite.
+fn documents(extras: Extras<'_>) -> Markup {
+    let shown = document::each(extras.coverage).map(|(id, _, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
+    let is_shown = |origin: &&Origin| extras.coverage.iter().any(|coverage| coverage.system == origin.system);
+    let cited = extras.origins.iter().filter(|origin| !is_shown(origin)).flat_map(|origin| &origin.documents).map(|title| prose(title));
+    html! { @for (index, title) in shown.chain(cited).enumerate() { @if index > 0 { " · " } (title) } }
+}
+
+/// One commit if all systems have it, or else that of each.
+fn revisions(origins: &[Origin]) -> Markup {
+    let describe = |commit: &str, has_changes: bool| {
+        html! {
+            code title=(commit) { (commit.get(..COMMIT_DIGITS).unwrap_or(commit)) }
+            @if has_changes { " " strong { "with uncommitted changes" } }
+        }
+    };
+    let known: Vec<(&str, &Revision)> =
+        origins.iter().filter_map(|origin| Some((origin.system.as_str(), origin.revision.as_ref()?))).collect();
+    let Some((_, first)) = known.first() else { return html! {} };
+    if known.len() == origins.len() && known.iter().all(|(_, revision)| revision.commit == first.commit) {
+        return describe(&first.commit, known.iter().any(|(_, revision)| revision.has_changes));
+    }
+    html! { @for (system, revision) in &known { div { (system) ": " (describe(&revision.commit, revision.has_changes)) } } }
+}
+
+/// The list below the bar has all that the bar shows.
+fn bar(page: &Page<'_>) -> Markup {
+    let (counts, (guarantees, events)) = (page.counts(), page.sizes());
+    let share = |count: usize| {
+        let [count, all] = [count, guarantees + events].map(|number| f64::from(u32::try_from(number).unwrap_or(u32::MAX)));
+        svg::x(count / all)
+    };
+    let sizes = [(guarantees, "guarantee"), (events, "event"), (page.run.verdict.scenarios.len(), "scenario")];
+    let sizes: Vec<String> = sizes.into_iter().filter(|(count, _)| *count > 0).map(|(count, word)| plural(count, word)).collect();
+    html! {
+        @if !counts.is_empty() {
+            div.outcomes {
+                svg.bar width="100%" height="18" aria-hidden="true" {
+                    @for (mark, count) in &counts {
+                        @let before: usize = counts.range(..mark).map(|(_, count)| count).sum();
+                        rect class=(mark.class()) x=(share(before)) width=(share(*count)) height="18" {}
+                    }
+                }
+                ul.counts {
+                    @for (mark, count) in &counts { li class=(mark.class()) { (mark.sign()) " " b { (count) } " " (mark.counted(*count)) } }
+                    li.total { (sizes.join(" · ")) " · " (seconds(page.run.took)) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! The outcome of a row as the page shows it: a sign, a word and a colour.
+
+use crate::verdicts::{
+    ScenarioResult, Standing,
+    survival::{Fate, Survival},
+};
+use maud::{Markup, html};
+
+/// In the order of the bar.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Mark {
+    Violated,
+    NoVerdict,
+    Blocked,
+    /// Writes are lost, but the manifests do not promise to keep them.
+    Loses,
+    Warning,
+    InPart,
+    NotTested,
+    Holds,
+}
+
+impl Mark {
+    /// The mark of scenarios that together have this standing. No tick stands beside a loss.
+    pub(super) fn of(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
+        let events = || scenarios.iter().filter_map(|scenario| scenario.survival.as_deref());
+        let loses = events().any(|event| event.fate == Fate::Loses || event.lost_in_flight().is_some());
+        let warns = events().any(Survival::stays_down) || scenarios.iter().any(|scenario| !scenario.findings.is_empty());
+        // The scenario of an event that the manifests rule out passes.
+        let untested = events().filter(|event| event.is_untested()).count();
+        let is_blocked = scenarios.iter().all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing);
+        match standing {
+            Standing::Violated if is_blocked => Self::Blocked,
+            Standing::Violated => Self::Violated,
+            Standing::Broken => Self::NoVerdict,
+            Standing::NotProven | Standing::Undecided => Self::NotTested,
+            Standing::HoldsInPart => Self::InPart,
+            Standing::Holds if loses => Self::Loses,
+            Standing::Holds if untested == scenarios.len() => Self::NotTested,
+            Standing::Holds if untested > 0 => Self::InPart,
+            Standing::Holds if warns => Self::Warning,
+            Standing::Holds => Self::Holds,
+        }
+    }
+
+    pub(super) fn class(self) -> &'static str {
+        match self {
+            Self::Violated => "violated",
+            Self::NoVerdict => "no-verdict",
+            Self::Blocked => "blocked",
+            Self::Loses => "loses",
+            Self::Warning => "warning",
+            Self::InPart => "in-part",
+            Self::NotTested => "not-tested",
+            Self::Holds => "holds",
+        }
+    }
+
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Violated => "violated",
+            Self::NoVerdict => "no verdict",
+            Self::Blocked => "blocked",
+            Self::Loses => "loses writes",
+            Self::Warning => "warning",
+            Self::InPart => "in part",
+            Self::NotTested => "not tested",
+            Self::Holds => "holds",
+        }
+    }
+
+    /// The words after a number: `3 hold`.
+    pub(super) fn counted(self, count: usize) -> &'static str {
+        match self {
+            Self::Holds if count > 1 => "hold",
+            Self::Loses if count > 1 => "lose writes",
+            Self::Warning if count > 1 => "hold with a warning",
+            Self::Warning => "holds with a warning",
+            Self::NoVerdict => "with no verdict",
+            other => other.word(),
+        }
+    }
+
+    /// The sign in a coloured circle. Screen readers skip it, so its word must stand beside it.
+    pub(super) fn sign(self) -> Markup {
+        let sign = match self {
+            Self::Violated => "✗",
+            Self::NoVerdict => "?",
+            Self::Blocked => "⊘",
+            Self::Loses => "○",
+            Self::Warning => "!",
+            Self::InPart => "◐",
+            Self::NotTested => "–",
+            Self::Holds => "✓",
+        };
+        html! { span class={ "sign " (self.class()) } aria-hidden="true" { (sign) } }
+    }
+}

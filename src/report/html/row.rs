@@ -1,0 +1,208 @@
+//! The list of guarantees and the table of events: one line for each, which unfolds to its scenarios.
+
+use super::{
+    Page,
+    mark::Mark,
+    picture::Picture,
+    scenario, svg,
+    text::{prose, unstressed},
+};
+use crate::{
+    report::{Run, first_large, style::seconds, survival, terminal::notes},
+    verdicts::{Guarantee, REFUTED, Reported, ScenarioResult, survival::Survivals},
+};
+use maud::{Markup, html};
+use std::collections::BTreeSet;
+
+/// A page with no more guarantees than this, such as that of a demo, has room to show their charts at once.
+const FEW: usize = 5;
+
+/// The guarantees of a feature, or the events of a Redis.
+pub(super) struct Group<'a> {
+    title: String,
+    system: &'a str,
+    pub(super) rows: Vec<Row<'a>>,
+    /// Lines below the rows.
+    remarks: Vec<String>,
+}
+
+/// A guarantee or an event.
+pub(super) struct Row<'a> {
+    anchor: String,
+    pub(super) mark: Mark,
+    /// `HA-4`, or `Pod deleted`.
+    name: String,
+    /// The promise, or what became of the writes.
+    pub(super) text: String,
+    /// What limits its verdict.
+    pub(super) qualifiers: Vec<String>,
+    /// What else an event measured.
+    measured: Vec<String>,
+    down: Option<String>,
+    /// `None` for an event.
+    pub(super) guarantee: Option<&'a Guarantee<'a>>,
+    pub(super) scenarios: Vec<&'a ScenarioResult>,
+    /// The indices of an event's findings.
+    pub(super) findings: Vec<usize>,
+}
+
+/// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the test of some events, and has no row.
+pub(super) fn groups<'a>(run: &'a Run, guarantees: &'a [Guarantee<'a>], findings: &[Reported]) -> Vec<Group<'a>> {
+    let mut groups: Vec<Group<'a>> = run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
+    let is_only_events = |guarantee: &Guarantee<'_>| {
+        guarantee.id.starts_with("GEN-") && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
+    };
+    for guarantee in guarantees.iter().filter(|guarantee| !is_only_events(guarantee)) {
+        let (system, row) = (guarantee.system, Row::of_guarantee(guarantee));
+        match groups.iter_mut().find(|group| group.system == system && group.title == guarantee.feature) {
+            Some(group) => group.rows.push(row),
+            None => groups.push(Group { title: guarantee.feature.to_owned(), system, rows: vec![row], remarks: Vec::new() }),
+        }
+    }
+    let mut taken = BTreeSet::new();
+    for row in groups.iter_mut().flat_map(|group| &mut group.rows) {
+        while !taken.insert(row.anchor.clone()) {
+            row.anchor.push('-');
+        }
+    }
+    groups
+}
+
+fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Group<'a> {
+    let table = survival::rows(redis, findings);
+    let share_a_row = table.len() < redis.results.len();
+    let mut rows = Vec::new();
+    for (row, (event, result)) in table.into_iter().zip(&redis.results) {
+        let mut scenarios = Vec::new();
+        for (scenario, its) in run.verdict.rows() {
+            let is_of_redis = scenario.system == redis.system && its.redis == redis.redis && its.container == redis.container;
+            if is_of_redis && (share_a_row || its.event == *event) {
+                scenarios.push(scenario);
+            }
+        }
+        let standing = scenarios.iter().map(|scenario| scenario.outcome.standing()).fold(result.standing, Ord::max);
+        rows.push(Row {
+            anchor: anchor(&[redis.system, redis.redis, event.name()]),
+            mark: Mark::of(standing, &scenarios),
+            name: if result.compose.is_some() { row.event } else { first_large(&row.event) },
+            text: first_large(&unstressed(&row.words)),
+            qualifiers: Vec::new(),
+            measured: row.details.iter().map(|line| unstressed(line)).collect(),
+            down: row.down,
+            guarantee: None,
+            scenarios,
+            findings: row.findings,
+        });
+    }
+    Group { title: survival::name(redis), system: redis.system, rows, remarks: survival::clients(redis) }
+}
+
+/// An id of letters, digits and hyphens, which starts with its system. The other ids of the page have no hyphen.
+fn anchor(parts: &[&str]) -> String {
+    parts.join("-").replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
+}
+
+impl<'a> Row<'a> {
+    fn of_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
+        let scenarios = guarantee.scenarios.clone();
+        let mut qualifiers = guarantee.qualifiers();
+        if scenarios.iter().flat_map(|scenario| &scenario.notes).any(|note| note.starts_with(REFUTED)) {
+            qualifiers.push("not quite as the document says".into());
+        }
+        let outages = scenarios.iter().filter_map(|scenario| scenario.history.as_ref()?.outage.as_ref());
+        let down = outages.max_by_key(|outage| outage.span.time()).map(|outage| {
+            let at_least = if outage.recovered { "" } else { "at least " };
+            format!("down {at_least}{}", seconds(outage.span.time()))
+        });
+        Self {
+            anchor: anchor(&[guarantee.system, &guarantee.id]),
+            mark: Mark::of(guarantee.standing, &scenarios),
+            name: guarantee.id.clone(),
+            text: guarantee.promise.to_owned(),
+            qualifiers,
+            measured: Vec::new(),
+            down,
+            guarantee: Some(guarantee),
+            scenarios,
+            findings: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_of(&self, guarantee: &Guarantee<'_>) -> bool {
+        self.guarantee.is_some_and(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
+    }
+
+    pub(super) fn link(&self) -> Markup {
+        html! { a href={ "#" (self.anchor) } { (self.name) } }
+    }
+}
+
+/// The rows below their filter.
+pub(super) fn section(page: &Page<'_>) -> Markup {
+    let (guarantees, events) = page.sizes();
+    let title = match (guarantees, events) {
+        (0, 0) => return html! {},
+        (_, 0) => "Guarantees",
+        (0, _) => "Events",
+        _ => "Events and guarantees",
+    };
+    let has_several_systems = page.systems().len() > 1;
+    html! {
+        section {
+            h2 { (title) }
+            (filter(page))
+            @for group in &page.groups {
+                div.group.card.events[group.rows.iter().any(|row| row.guarantee.is_none())] {
+                    h3 { (prose(&group.title)) @if has_several_systems { " " small { (group.system) } } }
+                    @for row in &group.rows { (details(page, row, guarantees <= FEW)) }
+                    @if !group.remarks.is_empty() { ul { @for remark in &group.remarks { li { (prose(remark)) } } } }
+                }
+            }
+            @if let Some(events) = survival::not_run(page.run) { p.quiet { (prose(&events)) } }
+        }
+    }
+}
+
+/// Hidden until the script shows it.
+fn filter(page: &Page<'_>) -> Markup {
+    let counts = page.counts();
+    html! {
+        div.filter role="search" hidden {
+            input type="search" placeholder="Filter by id or text" aria-label="Filter by id or text";
+            button aria-pressed="true" hidden[counts.len() < 2] { "All" }
+            @for mark in counts.keys().filter(|_| counts.len() > 1) {
+                button aria-pressed="false" data-outcome=(mark.class()) { (first_large(mark.word())) }
+            }
+            output {}
+            button.unfold { "Unfold all" }
+        }
+    }
+}
+
+/// The id is inside the fold, so that a browser unfolds it for a link even without the script.
+fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
+    let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
+    let history = charted.max_by_key(|scenario| scenario::outage(scenario)).and_then(|scenario| scenario.history.as_deref());
+    let problems: Vec<Markup> = page.cards.iter().filter(|card| card.concerns(row)).map(|card| card.link()).collect();
+    let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
+    html! {
+        details class={ "row " (row.mark.class()) } open[has_room && row.guarantee.is_some() && history.is_some()] {
+            summary {
+                (row.mark.sign()) " " a.name href={ "#" (row.anchor) } { (row.name) } " "
+                span.promise {
+                    (prose(&row.text))
+                    @for line in &row.measured { " " span.measured { (prose(line)) } }
+                    @if !row.qualifiers.is_empty() || !problems.is_empty() {
+                        " " span.tags { @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " } @for link in &problems { (link) " " } }
+                    }
+                }
+                " " span.outage { (row.down.as_deref().unwrap_or_default()) @if let Some(history) = history { (svg::sparkline(&Picture::of(history))) } }
+                " " span.word { (row.mark.word()) }
+            }
+            div.body id=(row.anchor) {
+                (scenario::all(page.run, &row.scenarios))
+                @if !notes.is_empty() { details.fold { summary { "Measurements and notes" } ul { @for note in &notes { li { (prose(note)) } } } } }
+            }
+        }
+    }
+}

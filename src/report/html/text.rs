@@ -1,0 +1,82 @@
+//! Turns the sentences of a report, which are written for a terminal, into text for a page.
+
+use crate::{
+    manifest::Place,
+    report::{first_large, nearby},
+};
+use maud::{Markup, html};
+
+/// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case. These words are no names.
+const OPENERS: &str = "a after all an at both clients container every interrupted it its no none not nothing one only pod pods \
+    some the there these this three two up waited when with without writes";
+
+/// The words that the table of events has in capitals, because a terminal may lack colour.
+const STRESSED: [&str; 9] =
+    ["DID NOT REJOIN", "DOES NOT RECOVER", "FAILS", "LOSES", "LOST", "NEVER STARTS", "STUCK", "TOO SMALL", "TWO MASTERS"];
+
+/// The text with what stands between backticks as code.
+pub(super) fn prose(text: &str) -> Markup {
+    let (mut parts, mut rest) = (Vec::new(), text);
+    while let Some((before, after)) = rest.split_once('`')
+        && let Some((code, after)) = after.split_once('`')
+    {
+        parts.push((before, code));
+        rest = after;
+    }
+    html! { @for (before, code) in parts { (before) code { (code) } } (rest) }
+}
+
+/// The same as a whole sentence, with a capital letter and a full stop.
+pub(super) fn sentence(text: &str) -> Markup {
+    let text = text.trim_end();
+    let first = text.split(' ').next().unwrap_or_default();
+    let begun = if OPENERS.split(' ').any(|opener| opener == first) { first_large(text) } else { text.to_owned() };
+    html! { (prose(&begun)) @if !text.ends_with(['.', ':', '!', '?', '…']) { "." } }
+}
+
+/// The text for a place that allows no markup.
+pub(super) fn plain(text: &str) -> String {
+    text.replace('`', "")
+}
+
+/// A line of the table of events without its capitals.
+pub(super) fn unstressed(text: &str) -> String {
+    STRESSED.iter().fold(text.to_owned(), |text, words| text.replace(words, &words.to_lowercase()))
+}
+
+/// A file and its line.
+pub(super) fn place(place: &Place) -> Markup {
+    html! { code.place { (nearby(&place.file)) @if place.line > 0 { ":" (place.line) } } }
+}
+
+/// Named values. Neighbours with the same name share it. Logs, YAML and commands keep every character.
+pub(super) fn facts(rows: &[(&str, String)]) -> Markup {
+    html! {
+        @if !rows.is_empty() {
+            dl.facts { @for same in rows.chunk_by(|one, next| one.0 == next.0) {
+                dt { (first_large(same[0].0)) }
+                @for (name, text) in same {
+                    dd { @match *name {
+                        "log" | "values" | "source" | "run again" => pre { (text) },
+                        "feature" | "evidence folder" | "rule" => code.place { (text) },
+                        _ => (prose(text)),
+                    } }
+                }
+            } }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("the claim is gone", "The claim is gone.")]
+    #[case("maxmemory is `0`", "maxmemory is <code>0</code>.")]
+    #[case("Set `a` to `<b>`.", "Set <code>a</code> to <code>&lt;b&gt;</code>.")]
+    #[case("unknown command `x", "unknown command `x.")]
+    fn a_sentence_has_code_in_place_of_backticks_and_keeps_the_case_of_names(#[case] text: &str, #[case] expected: &str) {
+        assert_eq!(sentence(text).0, expected);
+    }
+}
