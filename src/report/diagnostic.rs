@@ -49,7 +49,7 @@ pub(super) fn hints(hints: &[Reported]) -> Option<String> {
     (count > 0).then(|| format!("{} ({}); --all-findings shows {them}", plural(count, "hint"), harmless(&named.join(", "))))
 }
 
-/// Lines are wrapped only on a terminal, so that logs can be searched.
+/// Lines are wrapped only where a width is known, so that logs can be searched.
 pub(super) fn text(indices: &[usize], fault: &Shared<'_>, names_system: bool, style: &Style) -> String {
     let (reported, others) = (fault.first, fault.other_locations());
     let is_named = names_system && !reported.finding.subject.ends_with(&reported.system);
@@ -58,7 +58,7 @@ pub(super) fn text(indices: &[usize], fault: &Shared<'_>, names_system: bool, st
     let (finding, width) = (&reported.finding, style.width.unwrap_or(usize::MAX));
     let label = style.paint(paint(finding.severity), harmless(&finding.label()));
     let title = format!("{} {label} {}{}", references(indices), harmless(&reported.subject()), harmless(&system));
-    let mut lines = vec![title.trim_end().to_owned(), format!("    {}", wrapped(&finding.text, 4, width))];
+    let mut lines = vec![style.wrap(title.trim_end(), 0, 4), format!("    {}", wrapped(&finding.text, 4, width))];
     lines.extend(
         source(reported, style.width.map(|width| width.saturating_sub(4))).map(|text| format!("    {}", text.replace('\n', "\n    "))),
     );

@@ -24,7 +24,7 @@ pub struct Style {
     pub color: bool,
     /// Lines may be drawn over: it is a terminal that is not dumb.
     pub live: bool,
-    /// Longer lines are cut; `None` where nothing limits them.
+    /// The columns that lines must fit; `None` where nothing limits them.
     pub width: Option<usize>,
 }
 
@@ -46,7 +46,8 @@ impl Style {
     #[must_use]
     pub fn of(stream: &(impl IsTerminal + std::os::fd::AsFd), when: ColorWhen) -> Self {
         let terminal = stream.is_terminal();
-        let width = terminal.then(|| terminal_size_of(stream)).flatten().map(|(Width(width), _)| usize::from(width));
+        let of_terminal = terminal.then(|| terminal_size_of(stream)).flatten().map(|(Width(width), _)| usize::from(width));
+        let width = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()).or(of_terminal);
         let set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
         let dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
         Self::choose(when, terminal, set("NO_COLOR"), dumb, width)
@@ -74,6 +75,41 @@ impl Style {
             Paint::Strong => "1",
         };
         format!("\x1b[{code}m{text}\x1b[0m")
+    }
+
+    /// Breaks a text that starts at column `start` where it is too wide. The lines that this adds are indented by `indent`.
+    pub(super) fn wrap(&self, text: &str, start: usize, indent: usize) -> String {
+        let Some(width) = self.width else { return text.to_owned() };
+        let mut out = String::new();
+        let mut used = start;
+        for (number, line) in text.split('\n').enumerate() {
+            if number > 0 {
+                out.push('\n');
+                used = 0;
+            }
+            let (mut has_word, mut blanks) = (false, 0);
+            for word in unbreakable(line, width.saturating_sub(indent)) {
+                if word.is_empty() {
+                    blanks += 1;
+                    continue;
+                }
+                if has_word && used + blanks + Self::columns(word) > width {
+                    out.push('\n');
+                    (used, blanks) = (0, indent);
+                }
+                out.extend(std::iter::repeat_n(" ", blanks).chain([word]));
+                used += blanks + Self::columns(word);
+                (has_word, blanks) = (true, 1);
+            }
+        }
+        out
+    }
+
+    /// `start` and the text behind it, with all further lines of the text below its first.
+    pub(super) fn hanging(&self, start: &str, text: &str) -> String {
+        let indent = Self::columns(start);
+        let aligned = text.trim_end().replace('\n', &format!("\n{:indent$}", ""));
+        format!("{start}{}", self.wrap(&aligned, indent, indent))
     }
 
     /// How many columns a text takes on a terminal.
@@ -118,21 +154,27 @@ pub(super) fn plural(number: usize, word: &str) -> String {
 
 /// Breaks a text that starts at column `indent` between words, so that it fits `width` columns. Control characters are removed.
 pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for line in harmless(text).trim_end().lines() {
-        let mut used = indent;
-        for (index, word) in line.split(' ').enumerate() {
-            used += 1 + Style::columns(word);
-            match lines.last_mut() {
-                Some(last) if index > 0 && used <= width => last.extend([" ", word]),
-                _ => {
-                    used = indent + Style::columns(word);
-                    lines.push(word.to_owned());
-                }
-            }
+    Style { width: Some(width), ..Style::PLAIN }.hanging(&" ".repeat(indent), &harmless(text)).split_off(indent)
+}
+
+/// The parts of a line between its blanks. Code in backticks is one part if it fits `room` columns, so that it can be copied.
+fn unbreakable(line: &str, room: usize) -> Vec<&str> {
+    let mut parts = Vec::new();
+    let (mut start, mut is_code) = (0, false);
+    for (at, letter) in line.char_indices().chain([(line.len(), ' ')]) {
+        is_code ^= letter == '`';
+        if letter != ' ' || is_code && at < line.len() {
+            continue;
         }
+        let part = &line[start..at];
+        if Style::columns(part) > room {
+            parts.extend(part.split(' '));
+        } else {
+            parts.push(part);
+        }
+        start = at + 1;
     }
-    lines.join(&format!("\n{:indent$}", ""))
+    parts
 }
 
 /// Takes control characters out, so that what a program under test wrote cannot move the reader's cursor.
@@ -184,6 +226,16 @@ mod tests {
         assert_eq!(Style::cut("keeps every tenant", 12), "keeps every…");
         assert_eq!(Style::cut("short", 12), "short");
         assert_eq!(Style::fit("short", 7), "short  ");
+    }
+
+    #[rstest]
+    #[case::words("one two three four five", "fix one two three\n    four five")]
+    #[case::code("then set `appendonly yes`", "fix then set\n    `appendonly yes`")]
+    #[case::long_code("`a command that cannot fit`", "fix `a command that\n    cannot fit`")]
+    #[case::path("at k8s/base/redis/statefulset.yaml:12", "fix at\n    k8s/base/redis/statefulset.yaml:12")]
+    #[case::own_lines("one\n  two", "fix one\n      two")]
+    fn a_long_text_hangs_below_its_start(#[case] text: &str, #[case] expected: &str) {
+        assert_eq!(Style { width: Some(20), ..Style::PLAIN }.hanging("fix ", text), expected);
     }
 
     #[test]

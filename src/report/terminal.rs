@@ -1,17 +1,22 @@
-//! The final report for people: every guarantee in one line, what is wrong in full, and the verdict last.
+//! The final report for people: what to fix first, every guarantee in one line, and the verdict last.
 
 use super::{
     Extras, Run, Style,
-    causes::{Reason, ids, reasons, step_and_message, word},
-    caveats, diagnostic, remarks,
+    causes::{Reason, ids, reason_of, reasons, step_and_message, word},
+    caveats, diagnostic,
+    problems::{self, Problem, Source},
+    remarks,
     style::{Paint, harmless, plural, seconds},
     survival, violation,
 };
-use crate::verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, finding::Severity};
+use crate::{
+    manifest::Place,
+    verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// Most notes shown below a guarantee without `--verbose`; all of them are in the JSON report.
@@ -22,6 +27,8 @@ const WIDE: usize = 100;
 const PROMISE: usize = 76;
 /// Columns for a time: `12 min 05 s`.
 const TIME: usize = 10;
+/// The column at which the text of a named row begins.
+const ROW: usize = 14;
 /// The sign of what is blocked by another fault, and its colour.
 pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
 /// The sign of what holds with a warning, and its colour.
@@ -38,50 +45,38 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
     guarantees.retain(|guarantee| !survival::has_event_table(guarantee));
     let title = format!("redis-conformance {} · target {}", run.version, run.target);
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
-    let has_events = run.verdict.rows().next().is_some();
-    if has_events {
+    let findings = run.verdict.findings();
+    let mut problems = problems::to_fix(&run.verdict, &guarantees, &findings);
+    let mut first_index = 0;
+    if run.verdict.rows().next().is_some() {
+        // The findings follow the tables of events, which refer to them by their numbers.
         out.push_str(&survival::text(run, style, verbose));
+        problems.retain(|problem| !matches!(problem.source, Source::Finding(_)));
+        first_index = findings.len();
     }
-    let columns = Columns::of(&guarantees, style);
+    let problems: Vec<Numbered<'_, '_>> = (first_index..).zip(problems).collect();
+    what_to_fix(&mut out, run, &problems, style);
     let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
-    let reasons = reasons(&guarantees);
+    let columns = Columns::of(&guarantees, &problems, style);
     for document in documents(&guarantees) {
         let (system, feature) = (document[0].system, document[0].feature);
-        let _ = writeln!(out, "\n{} · {}", style.paint(Paint::Strong, system), style.paint(Paint::Strong, feature));
+        let title = format!("{} · {}", style.paint(Paint::Strong, system), style.paint(Paint::Strong, feature));
+        let _ = writeln!(out, "\n{}", style.hanging("", &title));
         let (blocked, others): (Vec<_>, Vec<_>) = document.iter().partition(|guarantee| guarantee.is_blocked());
         for guarantee in others {
-            line(&mut out, guarantee, &columns, style);
+            line(&mut out, guarantee, &problems, &columns, style);
             let shown = guarantee.scenarios.iter().copied().filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
             for note in packed(notes(shown, &common, if verbose { usize::MAX } else { NOTES }), columns.room) {
-                let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, note), before = columns.before);
+                let _ = writeln!(out, "{}", style.hanging(&" ".repeat(columns.before), &style.paint(Paint::Quiet, note)));
             }
         }
         if !blocked.is_empty() {
             let ids: Vec<&str> = blocked.iter().map(|guarantee| guarantee.id.as_str()).collect();
-            let _ = writeln!(out, "  {} blocked by a fault below: {}", style.paint(BLOCKED.1, BLOCKED.0), ids.join(", "));
+            let text = format!("blocked by {}: {}", references(&blocked, &problems), ids.join(", "));
+            let _ = writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(BLOCKED.1, BLOCKED.0)), &text));
         }
     }
-    if !has_events {
-        // An error is shown with its guarantee.
-        let mut warnings = run.verdict.findings();
-        warnings.retain(|reported| reported.finding.severity != Severity::Error || reported.finding.repaired_in_copy);
-        out.push_str(&diagnostic::all(&warnings, style));
-    }
-    // What an interrupted run did not get to needs no explanation.
-    let is_wrong = |reason: &&Reason<'_, '_>| match reason.standing {
-        Standing::Undecided => !run.verdict.interrupted && !reason.scenario.is_absent() && reason.snippet().is_none(),
-        standing => standing > Standing::Undecided,
-    };
-    for reason in reasons.iter().filter(is_wrong) {
-        details(&mut out, run, reason, style);
-    }
-    if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
-        let (sign, paint) = sign(Standing::Violated);
-        let _ = writeln!(out, "\n{} {}", style.paint(paint, sign), harmless(&cause.text));
-        for (name, text) in rows(run, scenario).iter().filter(|(name, _)| matches!(*name, "log" | "manifest")) {
-            row(&mut out, name, text, style);
-        }
-    }
+    let reasons = reasons(&guarantees);
     let absent: Vec<_> = reasons.iter().filter(|reason| reason.scenario.is_absent()).collect();
     untried(&mut out, "Not tested: the manifests do not contain it", &absent, style);
     let unproven: Vec<_> = reasons.iter().filter(|reason| reason.standing == Standing::NotProven).collect();
@@ -92,7 +87,7 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
             let ids: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.id.as_str()).collect();
-            let _ = writeln!(out, "  {}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text));
+            let _ = writeln!(out, "  {}", style.wrap(&format!("{}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text)), 2, 4));
         }
     }
     let remarks: Vec<String> = run
@@ -107,11 +102,11 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         for remark in remarks {
-            let _ = writeln!(out, "  {}", indented(&remark, 2));
+            let _ = writeln!(out, "  {}", style.wrap(&remark.trim_end().replace('\n', "\n  "), 2, 4));
         }
     }
     match survival::counts(run).filter(|_| guarantees.is_empty()) {
-        Some(counts) => drop(writeln!(out, "\n{counts}")),
+        Some(counts) => drop(writeln!(out, "\n{}", style.wrap(&counts, 0, 2))),
         None => counted(&mut out, run, style),
     }
     ending(&mut out, run, style);
@@ -123,28 +118,74 @@ pub(super) fn documents<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterato
     guarantees.chunk_by(|one, other| (one.system, one.feature) == (other.system, other.feature))
 }
 
+/// A problem with the index by which the lines of guarantees refer to it.
+type Numbered<'g, 'v> = (usize, Problem<'g, 'v>);
+
+/// Every problem in full, the most urgent first.
+fn what_to_fix(out: &mut String, run: &Run, problems: &[Numbered<'_, '_>], style: &Style) {
+    if problems.is_empty() {
+        return;
+    }
+    let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "What to fix first"));
+    let has_several_systems = run.verdict.scenarios.iter().any(|scenario| scenario.system != run.verdict.scenarios[0].system);
+    for (index, problem) in problems {
+        let heading = |standing, title: &str| {
+            let (sign, paint) = sign(standing);
+            format!("{} {}", diagnostic::references(&[*index]), style.wrap(&format!("{} {title}", style.paint(paint, sign)), 5, 4))
+        };
+        let named: Vec<&str> = match &problem.source {
+            Source::Failure(reason) => {
+                let _ = writeln!(out, "\n{}", heading(reason.standing, &title(reason, style)));
+                details(out, run, reason, style);
+                reason.guarantees.iter().chain(&reason.blocked).map(|guarantee| guarantee.id.as_str()).collect()
+            }
+            Source::Crash(scenario) => {
+                let _ = writeln!(out, "\n{}", heading(Standing::Violated, &harmless(reason_of(scenario))));
+                for (name, text) in rows(run, scenario).iter().filter(|(name, _)| matches!(*name, "log" | "manifest")) {
+                    row(out, name, text, style);
+                }
+                Vec::new()
+            }
+            Source::Finding(fault) => {
+                out.push_str(&diagnostic::text(&[*index], fault, has_several_systems, style));
+                vec![fault.first.finding.id.as_str()]
+            }
+        };
+        let others: Vec<_> = problem.affected.iter().copied().filter(|guarantee| !named.contains(&guarantee.id.as_str())).collect();
+        if !others.is_empty() {
+            row(out, "affects", &ids(&others), style);
+        }
+    }
+}
+
+/// The numbers of the problems that affect any of these guarantees: `[1] [3]`.
+fn references(guarantees: &[&Guarantee<'_>], problems: &[Numbered<'_, '_>]) -> String {
+    let own = problems.iter().filter(|(_, problem)| guarantees.iter().any(|guarantee| problem.affects(guarantee)));
+    diagnostic::references(&own.map(|(index, _)| *index).collect::<Vec<_>>())
+}
+
 /// Where the columns of the list stand.
 struct Columns {
     id: usize,
     /// What stands before the guarantee.
     before: usize,
-    promise: usize,
+    /// `None` if the terminal is too narrow for columns behind the promises.
+    promise: Option<usize>,
     /// For notes, which stand below the guarantee.
     room: usize,
 }
 
 impl Columns {
-    fn of(guarantees: &[Guarantee<'_>], style: &Style) -> Self {
-        let longest = |width: fn(&Guarantee<'_>) -> usize| guarantees.iter().map(width).max().unwrap_or(0);
-        let id = longest(|guarantee| guarantee.id.chars().count());
-        let promise = longest(|guarantee| Style::columns(guarantee.promise));
-        let words = longest(|guarantee| words(guarantee).chars().count());
-        let width = style.width.unwrap_or(WIDE);
+    fn of(guarantees: &[Guarantee<'_>], problems: &[Numbered<'_, '_>], style: &Style) -> Self {
+        let id = guarantees.iter().map(|guarantee| guarantee.id.chars().count()).max().unwrap_or(0);
+        let promise = guarantees.iter().map(|guarantee| Style::columns(guarantee.promise)).max().unwrap_or(0);
+        let words = guarantees.iter().map(|guarantee| Style::columns(&words_and_references(guarantee, problems))).max().unwrap_or(0);
         let before = 4 + id + 2;
-        // Cut only where the terminal would break the line; a file has room.
-        let fits = width.saturating_sub(before + 2 + TIME + 2 + words).max(24);
-        let promise = promise.min(if style.width.is_some() { fits } else { PROMISE });
-        Self { id, before, promise, room: width.saturating_sub(before) }
+        let promise = match style.width {
+            Some(width) => (before + promise + 2 + TIME + 2 + words <= width).then_some(promise),
+            None => Some(promise.min(PROMISE)),
+        };
+        Self { id, before, promise, room: style.width.unwrap_or(WIDE).saturating_sub(before) }
     }
 }
 
@@ -180,26 +221,40 @@ pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
 }
 
 /// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there is to say.
-fn line(out: &mut String, guarantee: &Guarantee<'_>, columns: &Columns, style: &Style) {
+fn line(out: &mut String, guarantee: &Guarantee<'_>, problems: &[Numbered<'_, '_>], columns: &Columns, style: &Style) {
     let (sign, paint) = if guarantee.warns() { WARNING } else { sign(guarantee.standing) };
-    let promise = harmless(guarantee.promise);
-    // A file has room for all of it.
-    let room = if style.width.is_some() { columns.promise } else { columns.promise.max(Style::columns(&promise)) };
+    let id = style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id));
+    let (start, promise) = (format!("  {} {id}  ", style.paint(paint, sign)), harmless(guarantee.promise));
     let took = match guarantee.standing {
         // Nothing was tried that took time.
         Standing::NotProven | Standing::Undecided => String::new(),
         _ => seconds(guarantee.scenarios.iter().map(|scenario| scenario.took).max().unwrap_or_default()),
     };
-    let words_paint = if guarantee.standing == Standing::Holds { Paint::Quiet } else { paint };
-    let line = format!(
-        "  {} {}  {}  {}  {}",
-        style.paint(paint, sign),
-        style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id)),
-        Style::fit(&promise, room),
-        style.paint(Paint::Quiet, format!("{took:>TIME$}")),
-        style.paint(words_paint, words(guarantee)),
-    );
-    let _ = writeln!(out, "{}", line.trim_end());
+    let is_plain = guarantee.standing == Standing::Holds && !guarantee.warns() && guarantee.qualifiers().is_empty();
+    let words_paint = match paint {
+        _ if is_plain => Paint::Quiet,
+        Paint::Good => Paint::Odd,
+        other => other,
+    };
+    let words = style.paint(words_paint, words_and_references(guarantee, problems));
+    if let Some(room) = columns.promise {
+        let promise = Style::fit(&promise, room.max(Style::columns(&promise)));
+        let line = format!("{start}{promise}  {}  {words}", style.paint(Paint::Quiet, format!("{took:>TIME$}")));
+        let _ = writeln!(out, "{}", line.trim_end());
+        return;
+    }
+    let aside: Vec<String> = [style.paint(Paint::Quiet, took), words].into_iter().filter(|part| !part.is_empty()).collect();
+    let (line, aside) = (style.hanging(&start, &promise), aside.join(" · "));
+    let used = line.lines().last().map_or(0, Style::columns);
+    let _ = if used + 3 + Style::columns(&aside) <= columns.before + columns.room {
+        writeln!(out, "{line} · {aside}")
+    } else {
+        writeln!(out, "{line}\n{}", style.hanging(&" ".repeat(columns.before), &aside))
+    };
+}
+
+fn words_and_references(guarantee: &Guarantee<'_>, problems: &[Numbered<'_, '_>]) -> String {
+    format!("{} {}", harmless(&words(guarantee)), references(&[guarantee], problems)).trim().to_owned()
 }
 
 /// What there is to say of a guarantee beside its sign.
@@ -213,7 +268,8 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
     // A build error is no warning of this guarantee.
     let is_only_repaired = guarantee.scenarios.iter().flat_map(|scenario| &scenario.findings).all(|finding| finding.repaired_in_copy);
     let caveat = if is_only_repaired { "holds in a repaired copy" } else { "warning" };
-    scenarios.into_iter().chain(word).chain(guarantee.warns().then(|| caveat.to_owned())).collect::<Vec<_>>().join(", ")
+    let caveat = guarantee.warns().then(|| caveat.to_owned());
+    scenarios.into_iter().chain(word).chain(guarantee.qualifiers()).chain(caveat).collect::<Vec<_>>().join(", ")
 }
 
 /// At most so many notes of these scenarios, without those that the report has elsewhere.
@@ -248,21 +304,29 @@ fn packed(all: Vec<String>, room: usize) -> Vec<String> {
     lines
 }
 
+/// Whether the reason violates one guarantee, whose promise is then its title.
+fn is_alone(reason: &Reason<'_, '_>) -> bool {
+    reason.guarantees.len() == 1 && !reason.scenario.is_blocked()
+}
+
+fn title(reason: &Reason<'_, '_>, style: &Style) -> String {
+    if is_alone(reason) {
+        return format!("{}  {}", style.paint(Paint::Strong, reason.ids()), harmless(reason.guarantees[0].promise));
+    }
+    reason.headline().trim_end().replace('\n', "\n    ")
+}
+
 /// Everything that a reader needs about what did not hold for one reason.
 fn details(out: &mut String, run: &Run, reason: &Reason<'_, '_>, style: &Style) {
-    let (scenario, guarantee) = (reason.scenario, reason.guarantees[0]);
-    let is_alone = reason.guarantees.len() == 1 && !scenario.is_blocked();
-    let (sign, paint) = sign(reason.standing);
-    let title = if is_alone {
-        format!("{}  {}", style.paint(Paint::Strong, reason.ids()), harmless(guarantee.promise))
-    } else {
-        indented(&reason.headline(), 4)
-    };
-    let _ = writeln!(out, "\n{} {title}", style.paint(paint, sign));
+    let (scenario, guarantee, is_alone) = (reason.scenario, reason.guarantees[0], is_alone(reason));
     let mut row = |name: &str, text: &str| row(out, name, text, style);
     if is_alone {
         row("scenario", &format!("{}{}", scenario.scenario, repeated(guarantee, scenario)));
-        row("", &scenario.place.to_string());
+        row("", &Place { file: PathBuf::from(nearby(&scenario.place.file)).into(), ..scenario.place.clone() }.to_string());
+        let others = guarantee.scenarios.iter().filter(|other| other.scenario != scenario.scenario && reason.is_of(other));
+        for name in others.map(|other| other.scenario.as_str()).collect::<BTreeSet<_>>() {
+            row("also", name);
+        }
     } else {
         for guarantee in &reason.guarantees {
             if let Some(citation) = guarantee.scenarios.iter().find_map(|scenario| scenario.citation()) {
@@ -282,7 +346,29 @@ fn details(out: &mut String, run: &Run, reason: &Reason<'_, '_>, style: &Style) 
 }
 
 fn row(out: &mut String, name: &str, text: &str, style: &Style) {
-    let _ = writeln!(out, "    {}  {}", style.paint(Paint::Quiet, format!("{name:8}")), indented(&harmless(text), 14));
+    let (start, text) = (format!("    {}  ", style.paint(Paint::Quiet, format!("{name:8}"))), harmless(text));
+    let line = match (name, style.width) {
+        // YAML must keep its lines.
+        ("values", _) => Style::PLAIN.hanging(&start, &text),
+        ("again", Some(width)) => Style::PLAIN.hanging(&start, &continued(&text, width.saturating_sub(ROW))),
+        _ => style.hanging(&start, &text),
+    };
+    let _ = writeln!(out, "{line}");
+}
+
+/// A command in lines of at most `room` columns, which a shell joins again.
+fn continued(command: &str, room: usize) -> String {
+    let Some(words) = shlex::split(command).filter(|_| Style::columns(command) > room) else { return command.to_owned() };
+    let mut lines: Vec<String> = Vec::new();
+    // A flag stays with its value.
+    for group in words.chunk_by(|flag, value| flag.starts_with("--") && !value.starts_with("--")) {
+        let group = shell_words(group.iter().map(String::as_str));
+        match lines.last_mut() {
+            Some(last) if Style::columns(last) + 1 + Style::columns(&group) + 2 <= room => last.extend([" ", group.as_str()]),
+            _ => lines.push(group),
+        }
+    }
+    lines.join(" \\\n")
 }
 
 /// What there is to know of a scenario that did not hold, each with its name.
@@ -338,10 +424,11 @@ fn untried(out: &mut String, title: &str, reasons: &[&Reason<'_, '_>], style: &S
             _ => String::new(),
         };
         let ids = style.paint(Paint::Strong, format!("{:width$}", reason.ids()));
+        let start = format!("  {ids}  ");
         let _ = match reason.snippet() {
             // Not indented, so that it can be pasted into a YAML file.
-            Some((first, snippet)) => writeln!(out, "  {ids}  {}\n\n{}\n", harmless(first), harmless(snippet)),
-            None => writeln!(out, "  {ids}  {lacks}{}", indented(&format!("{}{}", harmless(&part), reason.text()), 2 + width + 2)),
+            Some((first, snippet)) => writeln!(out, "{}\n\n{}\n", style.hanging(&start, &harmless(first)), harmless(snippet)),
+            None => writeln!(out, "{}", style.hanging(&start, &format!("{lacks}{}{}", harmless(&part), reason.text()))),
         };
     }
     if out.ends_with("\n\n") {
@@ -366,19 +453,15 @@ fn counted(out: &mut String, run: &Run, style: &Style) {
     part(counts.broken, "with no verdict", Paint::Bad);
     part(counts.undecided + counts.not_proven, word(Standing::NotProven), Paint::Odd);
     let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
-    let _ = writeln!(
-        out,
-        "\n{}{parts} · {} in {}",
-        plural(counts.guarantees, "guarantee"),
-        plural(counts.scenarios, "scenario"),
-        seconds(run.took)
-    );
+    let line =
+        format!("{}{parts} · {} in {}", plural(counts.guarantees, "guarantee"), plural(counts.scenarios, "scenario"), seconds(run.took));
+    let _ = writeln!(out, "\n{}", style.wrap(&line, 0, 2));
 }
 
 fn ending(out: &mut String, run: &Run, style: &Style) {
     let ending = run.exit();
     let line = ending.line(|words| style.paint(paint_of(ending.exit, run.verdict.is_fully_tested()), words));
-    let _ = writeln!(out, "{}", in_its_words(run, &line));
+    let _ = writeln!(out, "{}", style.wrap(&in_its_words(run, &line), 0, 2));
 }
 
 /// In the words of Docker Compose, if every Redis of the run is a service.
@@ -398,14 +481,60 @@ pub(super) fn paint_of(exit: Exit, is_fully_tested: bool) -> Paint {
     }
 }
 
-/// Further lines of a text below its first.
-fn indented(text: &str, by: usize) -> String {
-    text.trim_end().replace('\n', &format!("\n{:by$}", ""))
-}
-
 /// A path as one would type it from here.
 #[must_use]
 pub fn nearby(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here).unwrap_or(path).display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verdicts::{Qualifier, Verdict, finding::Finding};
+
+    fn report(width: Option<usize>) -> String {
+        let long = "the Service leads to a replica, which refuses writes; ".repeat(3);
+        let warning = Finding::warning("A-1", "a recommendation".into(), long.clone(), None);
+        let failed = Outcome::Failed { step: "Then it holds".into(), message: long };
+        let promise = "Every client reaches the master through one Service, before a failover and after it".to_owned();
+        let scenarios = vec![
+            ScenarioResult { findings: vec![warning], ..ScenarioResult::sample("A-1", Outcome::Passed) },
+            ScenarioResult { promise, ..ScenarioResult::sample("A-2", failed) },
+            ScenarioResult {
+                qualifiers: vec![Qualifier::Added { what: "password".into() }],
+                ..ScenarioResult::sample("A-3", Outcome::Passed)
+            },
+        ];
+        let chosen_by = vec!["--manifests".into(), "deploy/my shop/overlays/production".into()];
+        let run = Run { chosen_by, verdict: Verdict { scenarios, ..Verdict::default() }, ..Run::sample() };
+        render(&run, &Style { width, ..Style::PLAIN }, Extras::default())
+    }
+
+    #[test]
+    fn errors_come_before_warnings_and_both_before_the_guarantees_that_refer_to_them() {
+        let report = report(None);
+        let parts = ["[1] ✗ A-2", "[2] warning[A-1]", "  ⚠ A-1", "warning [2]\n", "violated [1]\n", "with the password that the run added"];
+        let positions: Vec<usize> =
+            parts.iter().map(|part| report.find(part).unwrap_or_else(|| panic!("no {part:?} in {report}"))).collect();
+        assert!(positions.is_sorted(), "{report}");
+    }
+
+    #[test]
+    fn a_narrow_report_has_every_word_of_a_wide_one() {
+        let words = |report: &str| report.split_whitespace().filter(|word| !["·", "\\"].contains(word)).collect::<Vec<_>>().join(" ");
+        for width in [60, 80, 120] {
+            let narrow = report(Some(width));
+            assert!(narrow.lines().all(|line| Style::columns(line) <= width), "{narrow}");
+            assert_eq!(words(&narrow), words(&report(None)));
+        }
+    }
+
+    #[test]
+    fn a_shell_reads_a_continued_command_as_the_whole_one() {
+        let command = "redis-conformance verify shop --manifests 'my shop/k8s' --guarantee A-1";
+        let lines = continued(command, 40);
+        assert_eq!(lines, "redis-conformance verify shop \\\n--manifests 'my shop/k8s' \\\n--guarantee A-1");
+        assert_eq!(shlex::split(&lines), shlex::split(command));
+    }
 }

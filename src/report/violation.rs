@@ -12,7 +12,11 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let (step, reason) = (step_and_message(&scenario.outcome).0, reason_of(scenario));
     let mut rows = Vec::from_iter(scenario.citation().map(|citation| ("document", citation.to_string())));
     if matches!(scenario.outcome, Outcome::Failed { .. }) {
-        let seen = scenario.lines().find_map(|place| reason.strip_suffix(&format!(", at {place}"))).unwrap_or(reason);
+        // Of several offenders, each keeps its location.
+        let seen = match scenario.lines().collect::<Vec<_>>()[..] {
+            [place] => reason.strip_suffix(&format!(", at {place}")).unwrap_or(reason),
+            _ => reason,
+        };
         rows.extend([("expected", step.split_once(' ').map_or(step, |(_keyword, text)| text).to_owned()), ("seen", seen.to_owned())]);
     } else {
         rows.extend([("step", step.to_owned()), ("because", reason.to_owned())]);

@@ -287,7 +287,9 @@ fn a_narrow_terminal_gets_lines_that_fit() {
     let style = Style { color: false, live: true, width: Some(72) };
     for (name, run) in runs() {
         let text = (FORMATS[0].render)(&run, &style);
-        let lines = text.lines().filter(|line| line.starts_with("  ✓") || line.starts_with("  ✗") || line.starts_with("  –"));
+        // A path is never broken.
+        let has_path = |line: &str| line.split_whitespace().last().is_some_and(|word| word.contains('/'));
+        let lines = text.lines().filter(|line| !has_path(line) || line.split_whitespace().count() > 2);
         for line in lines {
             assert!(line.chars().count() <= 72, "{name}: {line}");
         }

@@ -168,7 +168,8 @@ impl Container {
     fn environment(&self, variables: &[String]) -> Vec<String> {
         let goes = |name: &str| {
             let name = name.to_ascii_uppercase();
-            name.starts_with("REDIS_CONFORMANCE_") || ["NO_COLOR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].contains(&name.as_str())
+            name.starts_with("REDIS_CONFORMANCE_")
+                || ["NO_COLOR", "COLUMNS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].contains(&name.as_str())
         };
         let texts = env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let inside = (INSIDE.to_owned(), self.container.id().chars().take(12).collect());
