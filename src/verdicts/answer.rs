@@ -14,6 +14,18 @@ impl Fix {
     pub(crate) fn advice(text: String, safe_for_existing_data: bool) -> Self {
         Self { text, verified: false, safe_for_existing_data, kind: None, values: None, steps: Vec::new() }
     }
+
+    /// Several such changes as one, each sentence once.
+    pub(crate) fn joined<'f>(fixes: impl IntoIterator<Item = &'f Self>) -> Option<Self> {
+        let (mut texts, mut is_safe) = (Vec::new(), true);
+        for fix in fixes {
+            is_safe &= fix.safe_for_existing_data;
+            if !texts.contains(&fix.text.as_str()) {
+                texts.push(fix.text.as_str());
+            }
+        }
+        (!texts.is_empty()).then(|| Self::advice(texts.join(" "), is_safe))
+    }
 }
 
 impl ScenarioResult {

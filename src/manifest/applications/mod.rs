@@ -9,7 +9,7 @@ mod connection;
 mod destination;
 mod fault;
 mod login;
-mod policies;
+pub(crate) mod policies;
 mod restore;
 mod settings;
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::manifest::{
 };
 use serde_json::{Map, Value};
 
-const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
+pub(crate) const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
 pub(super) enum Access {
     /// No policy isolates either workload.
@@ -31,7 +31,7 @@ fn selects(wanted: &Value, labels: &Map<String, Value>) -> bool {
 }
 
 /// The policies that isolate a workload. `rules` is `ingress` or `egress`.
-fn isolating<'s>(set: &'s Index<'_>, workload: &Workload<'s>, rules: &str) -> Vec<&'s Object> {
+pub(crate) fn isolating<'s>(set: &'s Index<'_>, workload: &Workload<'s>, rules: &str) -> Vec<&'s Object> {
     let isolates = |policy: &&Object| {
         let spec = &policy.json["spec"];
         let applies = match list(spec, "/policyTypes") {
@@ -63,7 +63,7 @@ fn is_peer(set: &Index<'_>, peer: &Value, own: &str, workload: &Workload<'_>) ->
     Some(selector::matches(wanted, &labels)).filter(|matches| *matches || is_known)
 }
 
-fn has_port(rule: &Value, port: u16, server: &Workload<'_>) -> bool {
+pub(crate) fn has_port(rule: &Value, port: u16, server: &Workload<'_>) -> bool {
     let fits = |entry: &Value| match &entry["port"] {
         Value::String(name) => server.containers().any(|container| container.port_named(name) == Some(port)),
         number => number.as_u64().is_none_or(|first| (first..=entry["endPort"].as_u64().unwrap_or(first)).contains(&port.into())),

@@ -166,6 +166,16 @@ impl Course {
         self.series.iter().filter(|(_, before, after)| *after != Some(*before)).map(|(series, ..)| series)
     }
 
+    /// The series that change and are not gone. One that is gone makes no comparison true.
+    pub(super) fn with_new_value(&self) -> impl Iterator<Item = &Sample> {
+        self.series.iter().filter(|(_, before, after)| after.is_some_and(|after| after != *before)).map(|(series, ..)| series)
+    }
+
+    /// Whether this series falls to 0.
+    pub(super) fn falls_to_zero(&self, sample: &Sample) -> bool {
+        self.series.iter().any(|(series, _, after)| series == sample && *after == Some(Is(0.0)))
+    }
+
     /// The same course for a client that reports its hit rate in percent.
     pub(crate) fn with_hit_rate_in_percent(mut self, built_ins: BuiltIns) -> Self {
         for (_, before, after) in

@@ -7,6 +7,7 @@ mod promql;
 mod promtool;
 mod query;
 mod rules;
+mod silence;
 
 pub use course::{Course, Measure, Trouble};
 pub use dashboard::{Dashboard, Panel};
@@ -16,3 +17,4 @@ pub use promql::Selector;
 pub use promtool::{Expected, Otherwise, Promtool, PromtoolError};
 pub use query::{Labels, Sample};
 pub use rules::Rule;
+pub(crate) use silence::{Blame, why_early, why_silent, wrong_labels};

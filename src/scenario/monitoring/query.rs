@@ -35,6 +35,15 @@ impl Selector {
         (self.name.is_empty() || self.name == sample.name())
             && self.matchers.iter().all(|matcher| matcher.asks.holds(sample.label(&matcher.label)))
     }
+
+    /// The labels, with their values, by which it misses the nearest series of its name. Empty if it finds one, or none has its name.
+    pub(super) fn missed_labels<'s>(&self, series: impl Iterator<Item = &'s Sample>) -> Vec<(&str, &'s str)> {
+        let missed = |sample: &'s Sample| -> Vec<(&str, &'s str)> {
+            let unmet = self.matchers.iter().filter(|matcher| !matcher.asks.holds(sample.label(&matcher.label)));
+            unmet.map(|matcher| (matcher.label.as_str(), sample.label(&matcher.label))).collect()
+        };
+        series.filter(|sample| sample.name() == self.name()).map(missed).min_by_key(Vec::len).unwrap_or_default()
+    }
 }
 
 /// As a query names it: `redis_up{pod="redis-0"}`.

@@ -7,6 +7,7 @@ use crate::{
     plan::built_in::BuiltIns,
 };
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// One rule, recording or alerting.
 #[derive(Clone, Debug)]
@@ -55,6 +56,19 @@ impl Rule {
             && !left.contains("100")
             && !right.contains('/')
             && bound.is_some_and(|bound| bound > 1.0)
+    }
+
+    /// Its `for`, as it is written and as a time.
+    pub(super) fn pending(&self) -> Option<(&str, Duration)> {
+        const UNITS: [(&str, u64); 7] = [("ms", 0), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400), ("w", 604_800), ("y", 31_536_000)];
+        let written = self.json["for"].as_str()?;
+        let numbers = written.split(char::is_alphabetic).filter(|part| !part.is_empty());
+        let mut seconds: u64 = 0;
+        for (number, unit) in numbers.zip(written.split(char::is_numeric).filter(|part| !part.is_empty())) {
+            let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
+            seconds = seconds.saturating_add(number.parse::<u64>().ok()?.saturating_mul(*factor));
+        }
+        Some((written, Duration::from_secs(seconds)))
     }
 
     /// A copy in which an alert has this name. A recording rule keeps its own.

@@ -239,7 +239,7 @@ impl Runner {
             let text = format!("{} {}", step.keyword.trim(), step.value);
             let message = match steps.find(step) {
                 Ok(Some((function, _, location, context))) => {
-                    let fix = location.and_then(|location| fix_of_step(location, &context.matches));
+                    let fix = location.map(|location| fix_of_step(location, &context.matches)).unwrap_or_default();
                     functions.push((step, text, *function, context, fix));
                     continue;
                 }
@@ -271,8 +271,9 @@ impl Runner {
             };
             begun.push(StepResult { text: text.clone(), took: start.elapsed() });
             if let Err(panic) = ended {
-                let failure =
-                    world.explained(Failure::take().unwrap_or_else(|| Failure::broken(panic_message(panic.as_ref())))).or_fixed_by(fix);
+                let failure = world
+                    .explained(Failure::take().unwrap_or_else(|| Failure::broken(panic_message(panic.as_ref()))))
+                    .or_fixed_by(world.fitting(&fix));
                 let warned = if blocking::is_base(step) { Err(failure) } else { world.warn_if_recommended(failure) };
                 match warned {
                     Err(failure) => return (failure.clone().at(text), begun, Some(failure)),

@@ -1,20 +1,21 @@
 //! The line and the change for a step that failed.
 //!
-//! A step names its change in the last line of its doc comment, behind `Fix:`, or `Unsafe fix:` if rolling it out can lose data.
-//! `{1}` stands for the first parameter of the step.
+//! A step names its changes in the last lines of its doc comment, each behind `Fix:`, or `Unsafe fix:` if rolling it out can lose data.
+//! `{1}` stands for the first parameter of the step. A change that fits only some deployments has conditions, whose terms are in
+//! [`super::traits`]: `Fix with Sentinels, without probes:`. `Fix otherwise:` applies if no earlier change does.
 
 use crate::{
-    manifest::Place,
+    manifest::{Place, compose::in_compose_words},
     scenario::{
         case::Case,
         steps::{
-            Failure, World,
-            phrase::{doc_comment, split},
-        },
+ Failure, World, phrase::{Change, doc_comment, split}, traits::Traits},
     },
     verdicts::finding::{Finding, Fix},
 };
 use cucumber::step::{CaptureName, Location};
+
+const OTHERWISE: &str = "otherwise";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Advice {
@@ -37,23 +38,51 @@ impl World {
         let place = failure.places().first().cloned().or_else(|| self.stage.place_of_field(""));
         Advice { fix: failure.fix().cloned(), place }
     }
+
+    /// The changes that fit this deployment, as one fix.
+    pub(crate) fn fitting(&self, changes: &[Change]) -> Option<Fix> {
+        let (Ok(set), Ok(roles), Ok(redis)) = (self.stage.set(), self.stage.roles(), self.stage.redis()) else {
+            return fitting(changes, |_| false);
+        };
+        let has_lasting_fault = self.engine.run.as_ref().is_some_and(|run| run.has_lasting_fault());
+        let traits = Traits { set: &set, roles: &roles, redis: &redis, has_lasting_fault };
+        let fix = fitting(changes, |condition| traits.meets(condition) == Some(true))?;
+        Some(if redis.of_compose { Fix { text: in_compose_words(&fix.text), ..fix } } else { fix })
+    }
 }
 
-/// The change that the step at this location names, with its parameters filled in.
-pub(crate) fn fix_of_step(location: Location, captures: &[(CaptureName, String)]) -> Option<Fix> {
-    let mut fix = split(doc_comment(location)).1?;
-    // A string has a group for each kind of quotes: `__0_0` and `__0_1`.
-    let parameters = captures.get(1..)?.chunk_by(|_, (name, _)| name.as_ref().is_some_and(|name| !name.ends_with("_0")));
-    for (groups, number) in parameters.zip(1..) {
-        fix.text = fix.text.replace(&format!("{{{number}}}"), &groups.iter().map(|(_, text)| text.as_str()).collect::<String>());
+fn fitting(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
+    let mut fixes = Vec::new();
+    for Change { conditions, fix } in changes {
+        if conditions.iter().all(|condition| if condition == OTHERWISE { fixes.is_empty() } else { holds(condition) }) {
+            fixes.push(fix);
+        }
     }
-    Some(fix)
+    Fix::joined(fixes)
+}
+
+/// The changes that the step at this location names, with its parameters filled in.
+pub(crate) fn fix_of_step(location: Location, captures: &[(CaptureName, String)]) -> Vec<Change> {
+    let mut changes = split(doc_comment(location)).1;
+    // A string has a group for each kind of quotes: `__0_0` and `__0_1`.
+    let groups = captures.get(1..).unwrap_or_default();
+    for (groups, number) in groups.chunk_by(|_, (name, _)| name.as_ref().is_some_and(|name| !name.ends_with("_0"))).zip(1..) {
+        let value: String = groups.iter().map(|(_, text)| text.as_str()).collect();
+        for text in changes.iter_mut().flat_map(|change| change.conditions.iter_mut().chain([&mut change.fix.text])) {
+            *text = text.replace(&format!("{{{number}}}"), &value);
+        }
+    }
+    changes
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::spec::Document;
+    use crate::{
+        manifest::{ManifestSet, Roles},
+        plan::spec::Document,
+        scenario::steps::{phrase::phrases, stage::workload::Redis},
+    };
     use cucumber::{World as _, gherkin::StepType};
     use std::path::Path;
 
@@ -70,6 +99,48 @@ mod tests {
         "the Redis pod waits for its claim",
     ];
 
+    const SINGLE: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: redis }
+spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--appendonly, 'yes', --maxmemory, '0'] }] } } }
+";
+
+    fn with_traits<T>(manifests: &str, ask: impl FnOnce(&Traits<'_>) -> T) -> T {
+        let set = ManifestSet::parse(manifests, "a.yaml").expect("manifests");
+        let redis = Redis::in_set(&set, None).unwrap_or_else(|failure| panic!("{failure}"));
+        ask(&Traits { set: &set, roles: &Roles::of(&set), redis: &redis, has_lasting_fault: false })
+    }
+
+    #[rstest::rstest]
+    #[case::lacks_it("Fix with Sentinels: A. Fix with probes: B. Fix without failover: C.", Some(("C.", true)))]
+    #[case::has_it("Fix without `appendonly yes`: A. Unsafe fix without `maxmemory`: B. Fix: C.", Some(("B. C.", false)))]
+    #[case::all_conditions("Fix with `appendonly`, with `/livenessProbe`: A. Fix otherwise: B: b.", Some(("B: b.", true)))]
+    #[case::no_fallback("Fix with `/image`: A. Fix otherwise: B.", Some(("A.", true)))]
+    #[case::none("Fix with replicas: A.", None)]
+    fn only_changes_that_fit_the_deployment_are_advised(#[case] lines: &str, #[case] expected: Option<(&str, bool)>) {
+        let comment = format!("It checks. {lines}");
+        let (explanation, changes) = split(&comment);
+        let fix = with_traits(SINGLE, |traits| fitting(&changes, |condition| traits.meets(condition).expect("a known term")));
+        assert_eq!((explanation, fix.as_ref().map(|fix| (fix.text.as_str(), fix.safe_for_existing_data))), ("It checks.", expected));
+    }
+
+    /// A change must not speak of these unless its step needs them, or a condition asks for them.
+    const OPTIONAL: [&str; 3] = ["the probes", "down-after-milliseconds", "cluster-node-timeout"];
+
+    #[test]
+    fn every_condition_is_known_and_no_general_change_speaks_of_what_a_redis_may_lack() {
+        for phrase in phrases() {
+            let path = phrase.place.file.to_str().expect("a path").to_owned().leak();
+            let location = Location { path, line: u32::try_from(phrase.place.line).expect("a line"), column: 0 };
+            for Change { conditions, fix } in split(doc_comment(location)).1 {
+                let is_known =
+                    |condition: &String| condition == OTHERWISE || with_traits(SINGLE, |traits| traits.meets(condition).is_some());
+                assert!(conditions.iter().all(is_known), "{}: {conditions:?}", phrase.place);
+                assert!(!conditions.is_empty() || !OPTIONAL.iter().any(|words| fix.text.contains(words)), "{}: {}", phrase.place, fix.text);
+            }
+        }
+    }
+
     #[test]
     fn every_check_of_the_built_in_features_names_a_change() {
         let features = Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("features")).expect("features");
@@ -77,10 +148,9 @@ mod tests {
         let (collection, mut steps) = (World::collection(), scenarios.flat_map(|scenario| &scenario.steps).collect::<Vec<_>>());
         steps.retain(|step| {
             let (_, _, location, context) = collection.find(step).expect("one function").expect("a function");
-            match fix_of_step(location.expect("a location"), &context.matches) {
-                Some(fix) => fix.text.contains('{'),
-                None => step.ty == StepType::Then && !WITHOUT_FIX.iter().any(|words| step.value.contains(words)),
-            }
+            let changes = fix_of_step(location.expect("a location"), &context.matches);
+            let needs_change = step.ty == StepType::Then && !WITHOUT_FIX.iter().any(|words| step.value.contains(words));
+            changes.iter().any(|change| change.fix.text.contains('{')) || changes.is_empty() && needs_change
         });
         assert_eq!(steps.iter().map(|step| step.value.as_str()).collect::<Vec<_>>(), [""; 0]);
     }

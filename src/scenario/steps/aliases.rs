@@ -147,14 +147,17 @@ async fn that_lasts(world: &mut World, seconds: u64) -> Step {
 }
 
 /// Same as `Redis is ready within 60 seconds`.
-/// Fix: Shorten the delays of the probes and of the start script, and let the readiness probe pass once Redis answers.
+/// Fix with probes, without a lasting fault: Shorten the delays of the probes, and let the readiness probe pass once Redis answers.
+/// Fix with a start script, without a lasting fault: Shorten any wait in the start script.
+/// Fix with a lasting fault: Heal the fault in an earlier step, or expect only that Redis recovers.
+/// Fix otherwise: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then(expr = "Redis is ready again within {int} seconds")]
 async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
     world.is_ready_within(Duration::from_secs(seconds), "the document").await
 }
 
 /// Same as `Redis is ready within 60 seconds`, with a limit that follows from its probes and grace period.
-/// Fix: Check the pod's events and log in the evidence, and correct the probe or start script that holds it back.
+/// Fix: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then("Redis serves again within the time that its manifests give")]
 async fn redis_serves_again(world: &mut World) -> Step {
     // The kubelet waits 10 s before it restarts a container that has crashed before.
@@ -163,7 +166,10 @@ async fn redis_serves_again(world: &mut World) -> Step {
 }
 
 /// Same as `no acknowledged writes are lost`.
-/// Unsafe fix: Keep the data directory on a persistent volume, with `appendonly yes`.
+/// Unsafe fix without a persistent volume: Keep the data directory on a persistent volume.
+/// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
+/// Fix without `appendfsync always`: Set `appendfsync always`.
+/// Fix with replicas: Let clients confirm their writes with `WAIT`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
     let (_, comparison) = world.comparison().await?;

@@ -259,7 +259,10 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
 }
 
 /// Each fault may lose the writes of this time, as replication and `appendfsync everysec` do. Faults wait until there are older writes.
-/// Fix: Lower `min-replicas-max-lag` with `min-replicas-to-write 1`, or on a single Redis set `appendfsync always`.
+/// Fix with failover, without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a low `min-replicas-max-lag`.
+/// Fix with failover, with `min-replicas-to-write`: Lower `min-replicas-max-lag`.
+/// Unsafe fix without failover, without `appendonly yes`: Set `appendonly yes`.
+/// Fix without failover, without `appendfsync always`: Set `appendfsync always`.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
@@ -274,7 +277,11 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
 }
 
 /// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
-/// Fix: Shorten the delays of the probes and `down-after-milliseconds`. A single Redis needs a replica that takes over.
+/// Fix with probes, without a lasting fault: Shorten the delays of the probes.
+/// Fix with Sentinels: Lower `down-after-milliseconds`.
+/// Fix with a cluster: Lower `cluster-node-timeout`.
+/// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
+/// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "the outage lasts at most {duration}")]
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
     let run = world.run().await?;
@@ -298,7 +305,9 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
 }
 
 /// Fails if clients reached more than one Redis at the same time, for example two pods behind one Service.
-/// Unsafe fix: Set `replicas: 1`, and for a Deployment the strategy `Recreate`.
+/// Unsafe fix with replicas: Set `replicas: 1`.
+/// Fix with a rolling update: Set `strategy.type` to `Recreate`.
+/// Fix otherwise: Run Redis in a StatefulSet, which starts a new pod only after the old one has ended.
 #[then("one single Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> Step {
     let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);

@@ -67,6 +67,29 @@ impl Failure {
         Self::violated(format!("{seen}, at {place}")).standing_at([place])
     }
 
+    /// One failure for all offenders of a step, each on a line of its own. A violation counts more than any other failure.
+    pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> Step {
+        let (violations, others): (Vec<Self>, Vec<Self>) = failures.into_iter().partition(Self::is_violation);
+        let Some(first) = violations.first() else { return others.into_iter().next().map_or(Ok(()), Err) };
+        let all = first.clone().standing_at(violations.iter().flat_map(|violation| violation.places.clone()));
+        // A location that all share is named once, at the end.
+        let shared = if let [place] = &all.places[..] { format!(", at {place}") } else { String::new() };
+        let (mut lines, mut end) = (Vec::new(), "");
+        for violation in &violations {
+            let Why::Violated(text) = &violation.why else { continue };
+            let bare = text.strip_suffix(&shared);
+            if bare.is_some() {
+                end = &shared;
+            }
+            let line = bare.unwrap_or(text);
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+        let fix = Fix::joined(violations.iter().filter_map(Self::fix)).map(Box::new);
+        Err(Self { why: Why::Violated(format!("{}{end}", lines.join("\n"))), fix, ..all })
+    }
+
     /// The same failure, which speaks of fields at these places; a place without a file is none.
     #[must_use]
     pub fn standing_at(mut self, places: impl IntoIterator<Item = Place>) -> Self {
@@ -328,6 +351,17 @@ mod tests {
             assert!(Failure::take().is_none(), "taken once");
         })
         .await;
+    }
+
+    #[test]
+    fn every_offender_is_named_with_its_line_and_its_change() {
+        let at = |line, seen: &str| Failure::violated_at(Place { line, ..Place::of_file("a.yaml") }, seen).fixed_by(format!("Fix {seen}."));
+        let apart = Failure::all([Failure::skipped("c"), at(1, "a"), at(2, "b"), at(2, "b")]).expect_err("violated");
+        assert_eq!((apart.to_string().as_str(), apart.places().len()), ("a, at a.yaml:1\nb, at a.yaml:2", 2));
+        assert_eq!(apart.fix().expect("a fix").text, "Fix a. Fix b.");
+        assert_eq!(Failure::all([at(1, "a"), at(1, "b")]).expect_err("violated").to_string(), "a\nb, at a.yaml:1");
+        assert!(!Failure::all([Failure::skipped("c")]).expect_err("skipped").is_violation());
+        assert!(Failure::all([]).is_ok());
     }
 
     #[test]

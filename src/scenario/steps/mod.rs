@@ -17,6 +17,7 @@ pub(crate) mod redis;
 mod runbook;
 pub(crate) mod stage;
 mod survival;
+mod traits;
 mod words;
 mod world;
 

@@ -6,8 +6,8 @@ use crate::{
     plan::built_in::BuiltIns,
     scenario::{
         monitoring::{
-            Course, Dashboard, Expected, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble, monitored,
-            scrapes_more_than, target,
+            Blame, Course, Dashboard, Expected, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble,
+            monitored, scrapes_more_than, target, why_early, why_silent, wrong_labels,
         },
         steps::{
             Failure, Step, World,
@@ -23,6 +23,9 @@ use std::{collections::BTreeSet, time::Duration};
 /// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets and what watches a cluster.
 const OF_OTHERS: [&str; 7] = ["up", "ALERTS", "scrape_", "kube_", "kubelet_", "container_", "node_"];
 
+/// Prometheus evaluates rules once a minute by default.
+const EVALUATION: Duration = Duration::from_secs(60);
+
 const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no grafana/redis-cache-dashboard.json";
 
 impl From<PromtoolError> for Failure {
@@ -31,6 +34,12 @@ impl From<PromtoolError> for Failure {
             PromtoolError::Missing => Self::unsupported(Capability::Program("promtool".into()), error.to_string()),
             other => Self::broken(format!("{:#}", anyhow::Error::from(other))),
         }
+    }
+}
+
+impl From<Blame> for Failure {
+    fn from(blame: Blame) -> Self {
+        Self::violated(blame.text).pointing_to(blame.place).fixed_by(blame.change)
     }
 }
 
@@ -79,30 +88,44 @@ impl Stage {
         Ok(is_unscraped.then(|| "no ServiceMonitor scrapes the exporter, so the labels of its series are unknown".to_owned()))
     }
 
-    /// Evaluates the alerts on simulated metrics. They must do what is expected.
-    async fn alerts(&self, course: &Course, expected: Expected) -> Step {
+    /// No alert may fire on these simulated metrics until `end`. `change` gives the fix for one that does.
+    async fn alerts_are_silent(&self, course: &Course, end: Duration, change: impl Fn(&Rule) -> String) -> Step {
         let rules = self.rules()?;
-        let Some(seen) = evaluate(self.built_ins(), &rules, course, expected).await? else { return Ok(()) };
-        let alerts = || rules.iter().filter(|rule| rule.is_alert);
-        if matches!(expected, Expected::Silence(_)) {
-            return Err(blame("an alert fires", &alerts().filter(|alert| has_fired(alert, &seen)).collect::<Vec<_>>()));
+        let Some(seen) = evaluate(self.built_ins(), &rules, course, Expected::Silence(end)).await? else { return Ok(()) };
+        let fires =
+            |alert: &Rule| Failure::violated_at(alert.place.clone(), format!("an alert fires: {}", alert.name)).fixed_by(change(alert));
+        Failure::all(rules.iter().filter(|rule| rule.is_alert && has_fired(rule, &seen)).map(fires))?;
+        Err(Failure::violated(format!("an alert fires: {seen}")))
+    }
+
+    /// An alert must fire on these simulated metrics of `what`, at most `limit` after they change.
+    async fn an_alert_fires(&self, course: &Course, what: &str, limit: Duration) -> Step {
+        let rules = self.rules()?;
+        if evaluate(self.built_ins(), &rules, course, Expected::Alarm(Course::CHANGE + limit)).await?.is_none() {
+            return Ok(());
         }
+        let blames = why_silent(&rules, course, what, limit.saturating_sub(EVALUATION));
+        let failure = Failure::all(blames.into_iter().map(Failure::from)).err();
+        let failure = failure.unwrap_or_else(|| Failure::violated(format!("no alert fires, and no metric of these pods shows {what}")));
+        // A new alert belongs beside the others.
+        let failure = if failure.places().is_empty() { failure.pointing_to(Some(rules[0].place.clone())) } else { failure };
+        Err(failure.unless(self.doubt_about_silence(&rules, course)?))
+    }
+
+    /// Why alerts that are silent here may fire in a cluster.
+    fn doubt_about_silence(&self, rules: &[Rule], course: &Course) -> Step<Option<String>> {
         // By name, so that an alert with a wrong label is found too.
-        let watches =
-            |alert: &&Rule| alert.selectors.iter().any(|selector| course.changed().any(|series| series.name() == selector.name()));
-        let watching: Vec<&Rule> = alerts().filter(watches).collect();
+        let watches = |rule: &&Rule| rule.selectors.iter().any(|selector| course.changed().any(|series| series.name() == selector.name()));
+        let watching: Vec<&Rule> = rules.iter().filter(|rule| rule.is_alert).filter(watches).collect();
         if !watching.is_empty() {
             let mut selectors = watching.iter().flat_map(|alert| &alert.selectors);
             let misses_series = selectors.any(|selector| !course.series().any(|series| selector.finds(series)));
-            return Err(blame("no alert fires; what looks at it", &watching).unless(self.doubt_about_labels()?.filter(|_| misses_series)));
+            return Ok(self.doubt_about_labels()?.filter(|_| misses_series));
         }
         // An alert may watch the same thing through a metric that is not simulated.
         let is_unknown = |name: &&str| name.starts_with("redis_") && course.series().all(|series| series.name() != *name);
         let unknown = rules.iter().flat_map(|rule| &rule.selectors).map(Selector::name).find(is_unknown);
-        let blind = alerts().find(|alert| !course.series().any(|series| alert.reads(series))).or(rules.first());
-        let failure = Failure::violated("no alert fires, and none reads a metric that changes");
-        let doubt = unknown.map(|name| format!("a rule reads {name}, which is not simulated"));
-        Err(failure.pointing_to(blind.map(|alert| alert.place.clone())).unless(doubt))
+        Ok(unknown.map(|name| format!("a rule reads {name}, which is not simulated")))
     }
 }
 
@@ -120,11 +143,6 @@ async fn evaluate(built_ins: BuiltIns, rules: &[Rule], course: &Course, expected
 
 fn has_fired(alert: &Rule, seen: &str) -> bool {
     seen.contains(&format!("alertname={:?}", alert.name))
-}
-
-fn blame(problem: &str, alerts: &[&Rule]) -> Failure {
-    let names: Vec<String> = alerts.iter().map(|alert| format!("{} at {}", alert.name, alert.place)).collect();
-    Failure::violated(format!("{problem}: {}", names.join(", "))).standing_at(alerts.iter().map(|alert| alert.place.clone()))
 }
 
 impl World {
@@ -169,24 +187,24 @@ impl World {
 }
 
 /// Reads the metrics of every exporter. Each must report `redis_up 1`.
-/// Fix: Give the exporter the address of its Redis, and the password itself in `REDIS_PASSWORD`.
+/// Fix with a password: Correct the address or the password that the exporter gets. `REDIS_PASSWORD` holds the password itself.
+/// Fix otherwise: Correct the address that the exporter gets.
 #[then("each exporter says that its Redis is up")]
 async fn each_redis_is_up(world: &mut World) -> Step {
+    let (place, mut failures) = (world.stage.exporters()?.first().map(|exporter| exporter.id.place.clone()), Vec::new());
     for samples in world.scrapes().await? {
         let of = |name: &str| samples.iter().find(|sample| sample.name() == name);
         let up = of("redis_up").ok_or_else(|| Failure::violated("an exporter does not say whether its Redis is up"))?;
         if up.value < 1.0 {
             let why = of("redis_exporter_last_scrape_error").map_or("", |error| error.label("err"));
-            let place = world.stage.exporters()?.first().map(|exporter| exporter.id.place.clone());
-            return Err(
-                Failure::violated(format!("the exporter of {} shows redis_up {}: {why}", up.label("pod"), up.value)).pointing_to(place)
-            );
+            let seen = format!("the exporter of {} shows redis_up {}: {why}", up.label("pod"), up.value);
+            failures.push(Failure::violated(seen).pointing_to(place.clone()));
         }
         if let Some(build) = of("redis_exporter_build_info") {
             world.stage.note(format!("exporter {}", build.label("version")));
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Checks that a ServiceMonitor in the manifests selects every exporter that runs beside Redis.
@@ -194,10 +212,9 @@ async fn each_redis_is_up(world: &mut World) -> Step {
 #[then("a ServiceMonitor leads Prometheus to each exporter")]
 async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     let set = world.stage.set()?;
-    for exporter in world.stage.exporters()? {
-        monitored(set.as_ref(), &exporter).map_err(|(place, words)| Failure::violated_at(place, words))?;
-    }
-    Ok(())
+    let exporters = world.stage.exporters()?;
+    let missed = exporters.iter().filter_map(|exporter| monitored(set.as_ref(), exporter).err());
+    Failure::all(missed.map(|(place, words)| Failure::violated_at(place, words)))
 }
 
 /// Searches the exporters' output for each metric in the alert rules. Metrics of Kubernetes and Prometheus are not searched for.
@@ -244,13 +261,15 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     if here.is_empty() {
         return Err(Failure::violated("nothing asks for any series of Redis").pointing_to(asked.first().map(|(_, place, _)| place.clone())));
     }
-    let missing: Vec<_> = here.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))).collect();
-    if !missing.is_empty() {
-        let names: Vec<String> =
-            missing.iter().map(|(who, place, selector)| format!("{selector}, for which {who} at {place} asks")).collect();
-        let failure = Failure::violated(format!("no exporter shows {}", names.join("; ")));
-        return Err(failure.standing_at(missing.iter().map(|(_, place, _)| place.clone())).unless(world.stage.doubt_about_labels()?));
+    let mut failures = Vec::new();
+    for (who, place, selector) in here.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))) {
+        let unknown = Failure::violated_at(place.clone(), format!("no exporter shows {selector}, for which {who} asks"))
+            .fixed_by(format!("In {who}, replace `{}` by a metric that the exporter shows.", selector.name()));
+        let wrong = wrong_labels(who, place, selector, shown.iter());
+        failures.push(Failure::all(wrong.into_iter().map(Failure::from)).err().unwrap_or(unknown));
     }
+    let doubt = world.stage.doubt_about_labels()?;
+    Failure::all(failures).map_err(|failure| failure.unless(doubt))?;
     let others: BTreeSet<&str> = elsewhere.iter().map(|(.., selector)| selector.name()).collect();
     world.stage.note(format!("{} selectors find their series; not looked for: {}", here.len(), Vec::from_iter(others).join(", ")));
     Ok(())
@@ -261,17 +280,14 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
 async fn the_client_is_scraped(world: &mut World) -> Step {
     let (set, rules) = (world.stage.set()?, world.stage.rules()?);
-    let built_ins = world.stage.built_ins();
-    let reads_client = |rule: &&Rule| {
-        rule.selectors.iter().any(|selector| built_ins.client_metrics().any(|client| client.names().contains(&selector.name())))
-    };
-    match rules.iter().find(reads_client) {
-        Some(rule) if !scrapes_more_than(&set, &world.stage.exporters()?[0]) => Err(Failure::violated_at(
-            rule.place.clone(),
-            format!("{} reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of the manifests scrapes", rule.name),
-        )),
-        _ => Ok(()),
+    let reads_client =
+        |rule: &&Rule| rule.selectors.iter().any(|selector| world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())));
+    let readers: Vec<&Rule> = rules.iter().filter(reads_client).collect();
+    if readers.is_empty() || scrapes_more_than(&set, &world.stage.exporters()?[0]) {
+        return Ok(());
     }
+    let problem = "reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of the manifests scrapes";
+    Failure::all(readers.iter().map(|rule| Failure::violated_at(rule.place.clone(), format!("{} {problem}", rule.name))))
 }
 
 /// Simulates each failure at its worst. Every alert whose metrics are simulated must fire at least once, whatever the others do.
@@ -293,11 +309,15 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
         let seen = evaluate(built_ins, &numbered, course, Expected::Silence(Course::CHANGE + Course::REST)).await?.unwrap_or_default();
         silent.retain(|(_, numbered)| !has_fired(numbered, &seen));
     }
-    if silent.is_empty() {
-        return Ok(());
+    let mut failures = Vec::new();
+    for (alert, _) in silent {
+        let wrong = alert.selectors.iter().flat_map(|selector| wrong_labels(&alert.name, &alert.place, selector, courses[0].series()));
+        let never = Failure::violated_at(alert.place.clone(), format!("no simulated failure makes this alert fire: {}", alert.name))
+            .fixed_by(format!("Correct the `expr` of {}, or remove the alert.", alert.name));
+        failures.push(Failure::all(wrong.map(Failure::from)).err().unwrap_or(never));
     }
-    let silent: Vec<&Rule> = silent.into_iter().map(|(alert, _)| alert).collect();
-    Err(blame("no simulated failure makes this alert fire", &silent).unless(world.stage.doubt_about_labels()?))
+    let doubt = world.stage.doubt_about_labels()?;
+    Failure::all(failures).map_err(|failure| failure.unless(doubt))
 }
 
 /// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.
@@ -321,28 +341,25 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 /// Fix: Move the threshold in the alert's `expr`, so that it is false at {1} {2}.
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
-    let measure: Measure = measure.parse().map_err(Failure::broken)?;
-    let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measure, value.into());
-    world.stage.alerts(&course, Expected::Silence(Course::CHANGE + Course::REST)).await
+    let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measure.parse::<Measure>().map_err(Failure::broken)?, value.into());
+    let change = |alert: &Rule| format!("Move the threshold in the `expr` of {}, so that it is false at {value} {measure}.", alert.name);
+    world.stage.alerts_are_silent(&course, Course::CHANGE + Course::REST, change).await
 }
 
 /// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must fire in time.
 /// Fix: Write an alert whose `expr` is true at {2} {3}, with a `for` below {1}m.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
-    let measure: Measure = measure.parse().map_err(Failure::broken)?;
-    let course = Course::changing(world.stage.built_ins(), &world.stage.targets()?, measure, value.into());
-    world.stage.alerts(&course, Expected::Alarm(Course::CHANGE + Duration::from_mins(within.into()))).await
+    let course = Course::changing(world.stage.built_ins(), &world.stage.targets()?, measure.parse::<Measure>().map_err(Failure::broken)?, value.into());
+    world.stage.an_alert_fires(&course, &format!("{value} {measure}"), Duration::from_mins(within.into())).await
 }
 
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or `a replica without its master`.
-/// Fix: Give the alert for {2} `for: {1}m`.
+/// Fix without replicas: Run a replica, or take this promise out of the document.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
-    let trouble: Trouble = trouble.parse().map_err(Failure::broken)?;
-    let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, trouble);
-    let due = Course::CHANGE + Duration::from_mins(after.into());
-    world.stage.alerts(&course, Expected::Silence(due - Course::STEP)).await?;
-    // Prometheus evaluates rules once a minute by default.
-    world.stage.alerts(&course, Expected::Alarm(due + Duration::from_mins(1))).await
+    let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, trouble.parse::<Trouble>().map_err(Failure::broken)?);
+    let after = Duration::from_mins(after.into());
+    world.stage.alerts_are_silent(&course, Course::CHANGE + after - Course::STEP, |alert| why_early(alert, after)).await?;
+    world.stage.an_alert_fires(&course, &trouble, after + EVALUATION).await
 }

@@ -388,14 +388,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let lag = "redis_connected_slave_offset_bytes - on (instance) group_left redis_master_repl_offset > 33554432";
             set(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/7/expr", json!(lag))
         }),
-        killer: Killer { step: "MiB between master and replica", message: "no alert fires; what looks at it: RedisReplicationLag" },
+        killer: Killer { step: "MiB between master and replica", message: "RedisReplicationLag does not fire" },
     },
     Mutant {
         name: "alarm-at-95-percent",
         guarantee: "HA-17",
         what: "memory is high above 95 percent",
         change: Change::Objects(|all| text(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/1/expr", "> 0.9", "> 0.95")),
-        killer: Killer { step: "at 91 percent of maxmemory in use", message: "no alert fires; what looks at it: RedisMemoryHigh" },
+        killer: Killer { step: "at 91 percent of maxmemory in use", message: "RedisMemoryHigh does not fire" },
     },
     Mutant {
         name: "alarm-at-once",

@@ -1,5 +1,6 @@
 //! Steps about who gets in: passwords, certificates, network policies.
 
+mod ingress;
 pub(super) mod passwords;
 mod peers;
 pub(super) mod tls;

@@ -48,7 +48,11 @@ impl Stage {
         if found.iter().any(|other| rank(other) == rank(&found[0]) && !other.value.contains(&found[0].value)) {
             return Err(Failure::skipped(format!("the manifests do not show which of {} Secret keys is the password", found.len())));
         }
-        let missing = || Failure::violated("the password comes from no Secret").pointing_to(self.place_of_setting(&["requirepass"]));
+        let missing = || {
+            Failure::violated("the password comes from no Secret")
+                .pointing_to(self.place_of_setting(&["requirepass"]))
+                .fixed_by("Take the password from a Secret.")
+        };
         found.into_iter().next().ok_or_else(missing)
     }
 
@@ -56,14 +60,15 @@ impl Stage {
     fn password_is_mounted_privately(&self) -> Step {
         let (Source { secret, key, .. }, object) = (self.password_source()?, self.redis_object()?);
         let modes = Workload::of(&object).map(|workload| mounted_modes(&workload, &secret.name, &key)).unwrap_or_default();
-        match modes.iter().find(|(mode, _)| mode & 0o007 != 0) {
-            Some((mode, volume)) => Err(Failure::violated_at(
-                object.place_of(&format!("{volume}/secret/defaultMode")),
-                format!("{secret} is mounted with mode {mode:04o}: every user of the container can read it"),
-            )),
-            None if modes.is_empty() => Err(Failure::violated_at(object.place.clone(), format!("{secret} is not mounted as a file"))),
-            None => Ok(()),
+        if modes.is_empty() {
+            let change = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with an `fsGroup`.";
+            return Err(Failure::violated_at(object.place.clone(), format!("{secret} is not mounted as a file")).fixed_by(change));
         }
+        let readable = |(mode, volume): &(u64, String)| {
+            let seen = format!("{secret} is mounted with mode {mode:04o}: every user of the container can read it");
+            Failure::violated_at(object.place_of(&format!("{volume}/secret/defaultMode")), seen).fixed_by("Give its files the mode 0400.")
+        };
+        Failure::all(modes.iter().filter(|(mode, _)| mode & 0o007 != 0).map(readable))
     }
 }
 
@@ -103,7 +108,9 @@ async fn the_password_is_no_placeholder(world: &mut World) -> Step {
 }
 
 /// Connects without a password and with a wrong one. Each Redis must refuse both.
-/// Fix: Give the clients a password from a Secret. Then set `requirepass` to it, and `masterauth` on replicas.
+/// Fix without a password: Give the clients a password from a Secret. Then set `requirepass` to it.
+/// Fix without a password, with replicas: Set `masterauth` to it too.
+/// Fix otherwise: Let the password reach every Redis, and give no user `nopass`.
 #[then("every Redis refuses clients without the password")]
 async fn every_redis_refuses(world: &mut World) -> Step {
     world.password_is_required().await
@@ -112,7 +119,8 @@ async fn every_redis_refuses(world: &mut World) -> Step {
 impl World {
     pub(in crate::scenario::steps) async fn password_is_required(&mut self) -> Step {
         let client = self.client().await?;
-        for member in self.every_redis().await? {
+        let mut failures = Vec::new();
+        'members: for member in self.every_redis().await? {
             for (given, password, refusal) in
                 [("without a password", None, "NOAUTH"), ("with a wrong password", Some("of nobody"), "WRONGPASS")]
             {
@@ -123,18 +131,19 @@ impl World {
                         Answer::Unknown(reason) => return Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
                         Answer::Value(_) | Answer::Refused(_) => {
                             let failure = Failure::violated(format!("{} answers {} {given}", member.name, command[0]));
-                            return Err(failure.pointing_to(self.stage.place_of_setting(&["requirepass"])));
+                            failures.push(failure.pointing_to(self.stage.place_of_setting(&["requirepass"])));
+                            continue 'members;
                         }
                     }
                 }
             }
         }
-        Ok(())
+        Failure::all(failures)
     }
 }
 
 /// The password must be a Secret that is mounted as a private file, and no readable copy of it may exist in the container.
-/// Fix: Run `umask 077` before the start script writes the password, and mount its Secret with `defaultMode: 0400`.
+/// Fix: Write the password only to files that others cannot read: run `umask 077` first.
 #[then("the password lies in a file that others cannot read")]
 async fn the_password_lies_in_a_file(world: &mut World) -> Step {
     world.stage.password_is_mounted_privately()?;
@@ -150,8 +159,10 @@ async fn the_password_lies_in_a_file(world: &mut World) -> Step {
     match String::from_utf8_lossy(&output.stdout).lines().collect::<Vec<_>>()[..] {
         [] => Err(Failure::broken(format!("cannot search {container}: {}", String::from_utf8_lossy(&output.stderr)))),
         [_] => Ok(()),
-        [copy, ..] => Err(Failure::violated(format!("the password is also in {copy}, which every user of the container can read"))
-            .pointing_to(world.stage.place_of_field("/command"))),
+        [ref copies @ .., _] => {
+            Err(Failure::violated(format!("the password is also in {}, which every user of the container can read", copies.join(", ")))
+                .pointing_to(world.stage.place_of_field("/command")))
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::visitors::{Connection, Peer};
 use crate::{
-    manifest::{ManifestSet, Place, Workload, json, selector},
+    manifest::{ManifestSet, Place, Workload, applications::policies::NAMESPACE_NAME, json, selector},
     scenario::steps::{
         Failure, Step, World,
         stage::{variants::access::client_workloads, workload::Redis},
@@ -12,7 +12,6 @@ use cucumber::then;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 const NAME_LABELS: [&str; 3] = ["app", "app.kubernetes.io/name", "app.kubernetes.io/component"];
 
 impl Peer {
@@ -114,22 +113,29 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     let peers = rules.iter().flat_map(|(_, rule)| json::list(rule, "/from"));
     let others = peers.filter_map(|peer| unexpected_pod(peer, namespace, &expected)).map(|from| Connection { from, port, allowed: false });
     let strangers = [port].into_iter().chain(sentinel_ports.clone()).chain(metrics).flat_map(|port| strangers(&redis, port));
-    world.try_connections(strangers.chain(others).chain([Connection { from: client.clone(), port, allowed: true }]).collect()).await?;
+    let connections = strangers.chain(others).chain([Connection { from: client.clone(), port, allowed: true }]);
+    let reached = world.try_connections(connections.collect()).await;
+    match &reached {
+        Ok(()) => {
+            // The document's connection string names no Sentinel.
+            let to_sentinels = sentinel_ports.into_iter().map(|port| Connection { from: client.clone(), port, allowed: true });
+            world.try_connections(to_sentinels.collect()).await.or_else(|failure| world.warn(failure))?;
+        }
+        Err(failure) if failure.is_violation() => {}
+        Err(_) => return reached,
+    }
 
-    // The document's connection string names no Sentinel.
-    let to_sentinels = sentinel_ports.into_iter().map(|port| Connection { from: client.clone(), port, allowed: true });
-    world.try_connections(to_sentinels.collect()).await.or_else(|failure| world.warn(failure))?;
-
-    let Some(port) = metrics else { return Ok(()) };
+    let Some(port) = metrics else { return reached };
     let scraped = world.try_connections(vec![Connection { from: prometheus.clone(), port, allowed: true }]).await;
-    match (scraped, rule_for_scrapers(&rules, port, &expected)) {
+    let scraped = match (scraped, rule_for_scrapers(&rules, port, &expected)) {
         // The document does not say where Prometheus runs.
         (Err(failure), Some(rule)) if failure.is_violation() && deployed.is_none() => {
             let text = format!("{prometheus} does not reach port {port}; check that this rule admits your Prometheus");
             world.warn(Failure::violated_at(rule.clone(), text))
         }
         (scraped, _) => scraped,
-    }
+    };
+    Failure::all(reached.err().into_iter().chain(scraped.err()))
 }
 
 #[cfg(test)]

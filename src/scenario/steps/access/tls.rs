@@ -103,6 +103,7 @@ fn listening(table: &str) -> BTreeSet<u16> {
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
     let (client, place) = (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
     let service = world.run().await?.service().await?.map(|service| service.host);
+    let mut failures = Vec::new();
     for member in [world.every_redis().await?, world.every_sentinel().await?].concat() {
         let (endpoint, name) = (&member.endpoint, &member.container);
         // Applications check the name in the certificate.
@@ -114,7 +115,14 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
         // Without a server, silence would prove nothing.
         let reply = client.command(&strict, &["PING"]).await?;
         if endpoint.tls.is_none() || !reply.is_pong() {
-            return Err(Failure::violated(format!("{name} does not answer over TLS: {reply}")).pointing_to(place));
+            let change = if endpoint.tls.is_none() {
+                "Set `tls-port` on every server."
+            } else {
+                "Use a valid certificate for the names of all pods."
+            };
+            failures
+                .push(Failure::violated(format!("{name} does not answer over TLS: {reply}")).pointing_to(place.clone()).fixed_by(change));
+            continue;
         }
         let ports = listening(&world.stage.ask(&member.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?);
         if !ports.contains(&endpoint.port) {
@@ -130,11 +138,16 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
                 Answer::Unknown(_) => true,
             };
             if !is_sent_away {
-                return Err(Failure::violated(format!("{name} answers without TLS on port {port}: {reply}")).pointing_to(place));
+                let change = format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
+                failures.push(
+                    Failure::violated(format!("{name} answers without TLS on port {port}: {reply}"))
+                        .pointing_to(place.clone())
+                        .fixed_by(change),
+                );
             }
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 #[cfg(test)]

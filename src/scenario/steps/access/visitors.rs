@@ -1,7 +1,8 @@
 //! Steps about network policies, tested from pods with the labels of other workloads.
 
+use super::ingress::Attempt;
 use crate::{
-    manifest::Place,
+    manifest::{Place, Workload},
     scenario::steps::{
         Failure, Step, World,
         manifests::pods::lone_pod,
@@ -113,7 +114,7 @@ async fn reaches(client: &Client, host: &str, port: u16) -> Step<Result<String, 
 }
 
 /// Connects from pods with other labels. Needs a table: `namespace`, `label`, `port`, `comes through` (`yes` or `no`).
-/// Fix: Give each peer an `ingress` rule of its own in the network policy, with only the ports that it needs.
+/// Fix: Let the ingress rules admit only the peers of the table, each on its ports.
 #[then("new connections reach each Redis pod as listed")]
 async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
     let mut rows = rows(step)?;
@@ -152,32 +153,39 @@ impl World {
                 free.insert(visitor);
             }
         }
+        // Rules may learn of a new pod late; who is let in at last is let in.
+        let until = Instant::now() + LEARNED;
+        let (set, object, mut failures) = (self.stage.set()?, self.stage.redis_object()?, Vec::new());
+        let redis = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
         for Connection { from, port, allowed } in may.iter().chain(&may_not) {
             let visitor = &visitors[from];
             let found = try_join_all(members.iter().map(|member| async move {
                 let mut found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
-                // Rules may learn of a new pod late; who is let in at last is let in.
-                let until = Instant::now() + LEARNED;
                 while *allowed && found.is_err() && Instant::now() < until {
                     found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
                 }
                 Ok::<_, Failure>(found)
             }));
-            for (member, found) in members.iter().zip(found.await?) {
-                let problem = match found {
-                    Ok(reply) if !allowed => format!("{from} reaches port {port} of {} ({reply})", member.name),
-                    Err(why) if *allowed => format!("{from} does not reach port {port} of {} ({why})", member.name),
-                    _ => continue,
-                };
-                return Err(Failure::violated(problem).pointing_to(place));
-            }
+            let wrong: Vec<_> = members.iter().zip(found.await?).filter(|(_, found)| found.is_ok() != *allowed).collect();
+            let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
+            let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
+            let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+            let attempt = Attempt { set: &set, redis, namespace: &from.namespace, labels, port: *port };
+            let failure = if *allowed {
+                attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
+            } else {
+                attempt.let_in(&format!("{from} reaches port {port} of {pods} ({detail})"))
+            };
+            failures.push(if failure.places().is_empty() { failure.pointing_to(place.clone()) } else { failure });
         }
+        Failure::all(failures)?;
         unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
     }
 }
 
 /// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep Redis from connecting to it.
-/// Fix: Add `Egress` to the network policy, with rules only for DNS and the Redis pods.
+/// Fix without a policy: Add a NetworkPolicy for Redis with `Egress`, and rules only for DNS and the Redis pods.
+/// Fix otherwise: Limit the egress of the Redis pods to DNS and each other, in every policy that selects them.
 #[then(expr = "no Redis pod reaches one of {string} with the label {string}")]
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
@@ -189,15 +197,16 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
         return Err(Failure::broken(format!("{} answers no connection: {why}", visitor.container.pod)));
     }
     let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
+    let mut failures = Vec::new();
     for (member, other) in members.iter().zip(members.iter().cycle().skip(1)) {
         if let Canary::Lost(why) = ping_from(target.as_ref(), &member.container, &other.endpoint).await? {
             return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
         }
         if let Canary::Heard(reply) = ping_from(target.as_ref(), &member.container, &greeter).await? {
-            return Err(Failure::violated(format!("{} reaches {peer} ({reply})", member.name)).pointing_to(place));
+            failures.push(Failure::violated(format!("{} reaches {peer} ({reply})", member.name)).pointing_to(place.clone()));
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 impl Stage {

@@ -50,7 +50,8 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
 }
 
 /// Tries to evict each of the other Redis pods. The PodDisruptionBudget must refuse every attempt.
-/// Fix: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1` in place of any `minAvailable`.
+/// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
+/// Fix otherwise: Make `maxUnavailable: 1` the only limit of the `PodDisruptionBudget`.
 #[then("no other Redis may be evicted while it is away")]
 async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let target = world.stage.target().await?;
@@ -74,7 +75,8 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
 }
 
 /// Reads the PodDisruptionBudget's status: how many pods must stay healthy, and how many it covers.
-/// Fix: Give the Redis pods one `PodDisruptionBudget`, with `minAvailable: {1}`.
+/// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `minAvailable: {1}`.
+/// Fix otherwise: Let one budget cover exactly the {2} Redis pods and keep {1} of them.
 #[then(expr = "the budget keeps {int} of {int} available")]
 async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_budget());
@@ -86,7 +88,7 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
 }
 
 /// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of them.
-/// Fix: Replace `minAvailable` by `maxUnavailable: 1`, which fits any number of pods.
+/// Fix: Make `maxUnavailable: 1` the only limit of the budget. It fits any number of pods.
 #[then(expr = "the budget keeps a majority of {int} available")]
 async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let budgets = world.stage.redis()?.role.budgets;

@@ -150,7 +150,10 @@ impl World {
 }
 
 /// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
-/// Fix: Lower `down-after-milliseconds`, or `cluster-node-timeout` in a Redis Cluster.
+/// Fix with Sentinels: Lower `down-after-milliseconds`.
+/// Fix with a cluster: Lower `cluster-node-timeout`.
+/// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
+/// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
     world.recovery_is_due(world.fault_began()?, limit.0, "the document", None);
@@ -163,7 +166,8 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 }
 
 /// Most Sentinels must name a new master in time, by their settings. A master that restarts within `down-after-milliseconds` may stay.
-/// Fix: Keep a majority of the Sentinels outside the master's pod, and a replica with `replica-priority` above 0.
+/// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
+/// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
 #[given("another Redis is master within the time that the Sentinels' settings give")]
 #[then("another Redis is master within the time that the Sentinels' settings give")]
 async fn another_is_master(world: &mut World) -> Step {
@@ -174,14 +178,17 @@ async fn another_is_master(world: &mut World) -> Step {
 }
 
 /// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
-/// Fix: Set the quorum to a majority of the Sentinels, and `down-after-milliseconds` above the length of the fault.
+/// Fix with Sentinels, without a majority quorum: Set the quorum to a majority of the Sentinels.
+/// Fix with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
+/// Fix with a cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
     world.master_stays(time.0).await
 }
 
 /// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
-/// Fix: Set the quorum to a majority of the Sentinels, and `down-after-milliseconds` to several seconds.
+/// Fix with Sentinels, without a majority quorum: Set the quorum to a majority of the Sentinels.
+/// Fix otherwise: Raise `down-after-milliseconds`.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> Step {
     let time = (world.down_after().await? + ELECTION) * 2;
@@ -220,7 +227,8 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
 }
 
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.
-/// Fix: Send clients to the master that the Sentinels name, and keep `min-replicas-to-write` below the number of replicas.
+/// Fix: Send clients to the master that the Sentinels name.
+/// Fix with `min-replicas-to-write`: After a failover there is one replica less, and it must still meet `min-replicas-to-write`.
 #[then("clients write to it again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
     let (limit, run) = (world.failover_limit().await?, world.run().await?);
@@ -229,7 +237,9 @@ async fn clients_write_again(world: &mut World) -> Step {
 }
 
 /// Reads back all acknowledged writes. Only the old master's last writes before the fault may be missing.
-/// Fix: Let a Redis that starts ask the Sentinels for the master, and set `min-replicas-to-write 1`.
+/// Fix without a script that asks the Sentinels: Let a Redis that starts ask the Sentinels for the master.
+/// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`.
+/// Fix otherwise: Lower `min-replicas-max-lag`, and let clients confirm their writes with `WAIT`.
 #[then("nothing is lost that the new master acknowledged")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let run = world.run().await?;
@@ -262,7 +272,8 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 }
 
 /// The old master must rejoin as a replica, without being master again in between, and hold every acknowledged write.
-/// Fix: Let the start script ask the Sentinels with `SENTINEL get-master-addr-by-name`, and follow that master.
+/// Fix without a script that asks the Sentinels: At each start, follow the master that `SENTINEL get-master-addr-by-name` names.
+/// Fix otherwise: Let the start script wait for the Sentinels' answer and follow it in every pod, also in the first.
 #[then("the old master comes back as a replica and has what clients wrote")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
     let (ledger, run) = (world.ledger().await?, world.agreed().await?);

@@ -39,7 +39,8 @@ pub(in crate::scenario::steps) async fn the_node_is_drained(world: &mut World, v
 }
 
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
-/// Unsafe fix: Keep the data directory on a claim.
+/// Unsafe fix without a persistent volume: Keep the data directory on a claim.
+/// Fix otherwise: Correct the document: this volume is not bound to one node.
 #[then("the replacement is Pending, and the event tells that its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);

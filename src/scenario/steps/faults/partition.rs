@@ -57,7 +57,9 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 }
 
 /// The isolated master must refuse writes after `min-replicas-max-lag` and at most 4 more seconds.
-/// Fix: Set `min-replicas-to-write 1` and a positive `min-replicas-max-lag`. This needs two replicas.
+/// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`. This needs two replicas.
+/// Fix with `min-replicas-max-lag 0`: Set `min-replicas-max-lag` to a few seconds.
+/// Fix otherwise: Give every Redis the same `min-replicas-to-write` and `min-replicas-max-lag`.
 #[then("it stops acknowledging within the lag that it allows its replicas")]
 async fn it_stops_acknowledging(world: &mut World) -> Step {
     let (run, began) = (world.run().await?, world.fault_began()?);
@@ -81,7 +83,8 @@ async fn it_stops_acknowledging(world: &mut World) -> Step {
 }
 
 /// Looks back at the whole failover. Fails if two masters accepted writes at the same time for longer than this.
-/// Fix: Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to a shorter time than `down-after-milliseconds`.
+/// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a `min-replicas-max-lag` of less than {1} seconds.
+/// Fix otherwise: Set `min-replicas-max-lag` to a shorter time, above 0.
 #[then(expr = "never were two masters writable for longer than {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
     let seen = roles_over_time(world.run().await?.as_ref()).await?;

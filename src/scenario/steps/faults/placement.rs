@@ -22,22 +22,27 @@ use std::{
 };
 
 /// Reads from the cluster on which node each Redis pod runs.
-/// Fix: Add a required `podAntiAffinity` for the labels of the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+/// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+/// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
+/// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("no two Redis run on the same node")]
 async fn no_two_on_the_same_node(world: &mut World) -> Step {
     let mut nodes: BTreeMap<String, String> = BTreeMap::new();
+    let mut failures = Vec::new();
     for pod in &world.stage.redis_pods().await? {
         let (node, name) = (json::text(pod, "/spec/nodeName").to_owned(), json::text(pod, "/metadata/name").to_owned());
         if let Some(other) = nodes.insert(node.clone(), name.clone()) {
-            return Err(Failure::violated(format!("{other} and {name} both run on {node}")).pointing_to(world.stage.place_of_affinity()));
+            failures.push(Failure::violated(format!("{other} and {name} both run on {node}")).pointing_to(world.stage.place_of_affinity()));
         }
     }
+    Failure::all(failures)?;
     world.stage.note(format!("{} Redis on as many nodes", nodes.len()));
     Ok(())
 }
 
 /// A required or preferred anti-affinity rule, or a topology spread constraint, must select the Redis pods themselves.
-/// Fix: Add a `podAntiAffinity` for the labels of the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+/// Fix without `/affinity/podAntiAffinity`: Add a `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+/// Fix otherwise: Let the `labelSelector` of the anti-affinity select the Redis pods.
 #[then("the manifests ask to spread the Redis pods")]
 async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
@@ -84,7 +89,9 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 }
 
 /// One Redis pod must stay Pending because its anti-affinity rule forbids the nodes that are left.
-/// Fix: Put the anti-affinity under `requiredDuringSchedulingIgnoredDuringExecution`.
+/// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
+/// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
+/// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("a Redis waits for a node of its own")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
     let waits = world.await_pending(&["anti-affinity", "topology spread"]).await;
@@ -144,11 +151,17 @@ async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step 
 
 async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
+    let own_claim =
+        format!("Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running StatefulSet must be recreated.");
     let mut seen = BTreeSet::new();
+    let mut failures = Vec::new();
     for pod in &world.stage.redis_pods().await? {
         let name = key_of(pod).name;
         let Some(key) = claim_of(pod, &redis) else {
-            return Err(Failure::violated(format!("{name} keeps its data on no claim")).pointing_to(place));
+            failures.push(
+                Failure::violated(format!("{name} keeps its data on no claim")).pointing_to(place.clone()).unsafely_fixed_by(&own_claim),
+            );
+            continue;
         };
         let live = world.stage.target().await?.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
         let asked = Quantity::of(&live["spec"]["resources"]["requests"]["storage"]).ok();
@@ -162,14 +175,23 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
             let is_its = |template: &serde_json::Value| key.name == format!("{}-{name}", json::text(template, "/metadata/name"));
             let template = workload.items_at("/spec/volumeClaimTemplates").find(|(_, template)| is_its(template));
             let field = if asked == size.parse().ok() { "storageClassName" } else { "resources/requests/storage" };
-            let place = template.map(|(at, _)| workload.place_of(&format!("{at}/spec/{field}"))).or(place);
-            return Err(Failure::violated(format!("{} asks for {spec}", key.name)).pointing_to(place));
+            let place = template.map(|(at, _)| workload.place_of(&format!("{at}/spec/{field}"))).or(place.clone());
+            let wrong_size = (asked != size.parse().ok()).then(|| format!("`storage: {size}`"));
+            let wrong_class =
+                class.filter(|class| live["spec"]["storageClassName"] != *class).map(|class| format!("`storageClassName: {class}`"));
+            let fields: Vec<String> = wrong_size.into_iter().chain(wrong_class).collect();
+            let change = format!("Give the claim {}. A running StatefulSet must be recreated.", fields.join(" and "));
+            failures.push(Failure::violated(format!("{} asks for {spec}", key.name)).pointing_to(place).unsafely_fixed_by(change));
+            continue;
         }
         world.stage.note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));
         if !seen.insert(identity(&live)) {
-            return Err(Failure::violated(format!("{} is not of {name} alone", key.name)).pointing_to(place));
+            failures.push(
+                Failure::violated(format!("{} is not of {name} alone", key.name)).pointing_to(place.clone()).unsafely_fixed_by(&own_claim),
+            );
         }
     }
+    Failure::all(failures)?;
     world.data.claims = seen;
     Ok(())
 }

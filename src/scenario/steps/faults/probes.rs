@@ -54,7 +54,8 @@ fn with_slack(limit: Duration) -> Duration {
 }
 
 /// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of `readinessProbe`.
-/// Fix: Give Redis a `readinessProbe` that logs in, sends a command, and fails unless Redis can serve its clients.
+/// Fix without `/readinessProbe`: Give Redis a `readinessProbe` that logs in, sends a command, and fails unless Redis can serve its clients.
+/// Fix otherwise: Let the `readinessProbe` fail whenever Redis does not answer a command.
 #[then("it leaves the Service within the time that its readiness probe gives")]
 async fn it_leaves_the_service(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
@@ -101,7 +102,8 @@ fn grace_of(world: &World, probe: &str) -> Step<Duration> {
 }
 
 /// Kubernetes must restart the container in time. The limit follows from `livenessProbe` and `terminationGracePeriodSeconds`.
-/// Fix: Give Redis a `livenessProbe` that runs `redis-cli ping` and fails without an answer.
+/// Fix without `/livenessProbe`: Give Redis a `livenessProbe` that runs `redis-cli ping` and fails without an answer.
+/// Fix otherwise: Let the `livenessProbe` fail whenever Redis does not answer a command.
 #[then("it is restarted within the time that its liveness probe and grace period give")]
 async fn it_is_restarted(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "livenessProbe")? else {
@@ -120,7 +122,8 @@ async fn it_is_restarted(world: &mut World) -> Step {
 }
 
 /// The Redis that was isolated must still be the same process. A failing liveness probe would have restarted it.
-/// Fix: Let the `livenessProbe` ask only the Redis in its own pod, or raise its `failureThreshold`.
+/// Fix with `/livenessProbe`: Let the `livenessProbe` ask only the Redis in its own pod, or raise its `failureThreshold`.
+/// Fix otherwise: Read the container's previous log in the evidence, and correct what ended it.
 #[then("Redis was not restarted")]
 async fn redis_was_not_restarted(world: &mut World) -> Step {
     let run = world.run().await?;

@@ -22,7 +22,8 @@ pub(in crate::scenario::steps) async fn redis_is_rolled_out(world: &mut World) -
 }
 
 /// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or `loglevel warning`, a short overlap can be missed.
-/// Fix: Set `strategy.type` to `Recreate`.
+/// Fix with a rolling update: Set `strategy.type` to `Recreate`.
+/// Unsafe fix with replicas: Set `replicas: 1`.
 #[then("never did two Redis serve at once")]
 async fn never_did_two_redis_serve(world: &mut World) -> Step {
     let run = world.run().await?;

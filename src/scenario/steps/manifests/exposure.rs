@@ -20,9 +20,14 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
         ports.any(|(pointer, _)| !metrics().any(|port| port.key == service.key() && port.pointer == pointer))
             || service.at("/spec/ports/0").is_none()
     };
-    let by_service = services(&set, &workload).filter(serves_more).find_map(|service| Exposure::of_service(&set, service));
-    match by_service.or_else(|| Exposure::of_pod(&workload)) {
-        Some(Exposure { object, pointer, how }) => Err(Failure::violated_at(object.place_of(&pointer), format!("{} {how}", object.key()))),
-        None => Ok(()),
-    }
+    let by_services = services(&set, &workload).filter(serves_more).filter_map(|service| Exposure::of_service(&set, service));
+    let exposes = |Exposure { object, pointer, how }: Exposure<'_>| {
+        let change = match pointer.rsplit('/').next().unwrap_or_default() {
+            "type" => format!("Give {} `type: ClusterIP`.", object.key()),
+            "" => format!("Remove the route to Redis from {}.", object.key()),
+            field => format!("Remove `{field}` from {}.", object.key()),
+        };
+        Failure::violated_at(object.place_of(&pointer), format!("{} {how}", object.key())).fixed_by(change)
+    };
+    Failure::all(by_services.chain(Exposure::of_pod(&workload)).map(exposes))
 }

@@ -23,14 +23,17 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
     let place = set.objects.first().map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
     let missing: Vec<&str> = expected.iter().copied().filter(|name| !listed.contains(name)).collect();
     let more: Vec<&str> = listed.into_iter().filter(|name| !expected.contains(name)).collect();
+    let mut failures = Vec::new();
     if !missing.is_empty() {
-        return Err(Failure::violated_at(place, format!("the kustomization does not list {}", missing.join(", "))));
+        let failure = Failure::violated_at(place.clone(), format!("the kustomization does not list {}", missing.join(", ")));
+        failures.push(failure.fixed_by(format!("Add {} to `resources`.", missing.join(", "))));
     }
     // The built-in document says what must be listed, and does not forbid more.
     if !more.is_empty() && !world.stage.case.is_built_in() {
-        return Err(Failure::violated_at(place, format!("the kustomization lists {} as well", more.join(", "))));
+        let failure = Failure::violated_at(place, format!("the kustomization lists {} as well", more.join(", ")));
+        failures.push(failure.fixed_by(format!("Remove {} from `resources`.", more.join(", "))));
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// In a tree without the document's layout its nine resources are found by what they are.
@@ -58,7 +61,8 @@ fn nine_by_role(world: &mut World, expected: usize) -> Step {
     let missing: Vec<&str> = found.iter().filter(|(_, there)| !there).map(|(name, _)| *name).collect();
     if !missing.is_empty() {
         let place = Place::of_file(&world.stage.case.subject.system.manifests);
-        return Err(Failure::violated_at(place, format!("the manifests lack {}", missing.join(", "))));
+        return Err(Failure::violated_at(place, format!("the manifests lack {}", missing.join(", ")))
+            .fixed_by(format!("Add {}.", missing.join(", "))));
     }
     world.stage.note("the tree has another layout: the document's nine resources were found by what they are");
     Ok(())

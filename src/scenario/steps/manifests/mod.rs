@@ -35,14 +35,17 @@ fn quantity_is(object: &Object, pointer: &str, expected: &str, what: &str) -> St
 /// Compares the `requests` or the `limits` of the Redis container.
 fn resources_are(world: &World, list: &str, cpu: &str, memory: &str) -> Step {
     let (workload, redis) = redis(world)?;
-    [("cpu", cpu), ("memory", memory)].into_iter().try_for_each(|(name, expected)| {
+    let check = |(name, expected): (&str, &str)| {
         let pointer = format!("{}/resources/{list}/{name}", redis.container_pointer());
-        quantity_is(&workload, &pointer, expected, &format!("resources.{list}.{name} is"))
-    })
+        let failure = quantity_is(&workload, &pointer, expected, &format!("resources.{list}.{name} is")).err()?;
+        let change = format!("Set `resources.{list}.{name}` to `{expected}`.");
+        Some(if (list, name) == ("limits", "memory") { failure.unsafely_fixed_by(change) } else { failure.fixed_by(change) })
+    };
+    Failure::all([("cpu", cpu), ("memory", memory)].into_iter().filter_map(check))
 }
 
 /// Reads from the manifests where Redis stores its data. This PersistentVolumeClaim must be mounted there and writable.
-/// Unsafe fix: Mount the claim {1} at the data directory, writable and with no other volume below it.
+/// Unsafe fix: Mount the claim {1} at the data directory.
 #[then(expr = "Redis mounts the claim {string} at its data directory")]
 async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
     let (workload, redis) = redis(world)?;
@@ -55,11 +58,13 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
     let takes = |volume: &Volume| !volume.is_read_only() && !matches!(volume, Volume::Claim { name, .. } if *name == claim);
     if let Some((path, volume)) = data.below.iter().find(|(_, volume)| takes(volume)) {
         let place = workload.place_of(&format!("{}/volumeMounts", redis.container_pointer()));
-        return Err(Failure::violated_at(place, format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume))));
+        return Err(Failure::violated_at(place, format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume)))
+            .unsafely_fixed_by(format!("Remove the mount at {path}.")));
     }
     let read_only = format!("{}/readOnly", data.mount);
     if workload.at(&read_only) == Some(&Value::Bool(true)) {
-        return Err(Failure::violated_at(workload.place_of(&read_only), format!("the data directory {} is mounted read-only", data.dir)));
+        return Err(Failure::violated_at(workload.place_of(&read_only), format!("the data directory {} is mounted read-only", data.dir))
+            .fixed_by("Remove `readOnly` from the mount."));
     }
     match redis.claim() {
         Some(name) if name == claim => Ok(()),
@@ -90,25 +95,26 @@ fn describe(volume: &Volume) -> String {
 #[then(expr = "Redis has {int} replica in namespace {string}")]
 async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> Step {
     let (workload, redis) = redis(world)?;
+    let mut failures = Vec::new();
     if redis.workload.namespace != namespace {
-        return Err(Failure::violated_at(
-            workload.place_of("/metadata/namespace"),
-            format!("Redis is in namespace {}", redis.workload.namespace),
-        ));
-    }
-    let kind = redis.workload.kind.as_str();
-    if kind == "DaemonSet" {
-        return Err(Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node"));
+        let failure =
+            Failure::violated_at(workload.place_of("/metadata/namespace"), format!("Redis is in namespace {}", redis.workload.namespace));
+        failures.push(failure.unsafely_fixed_by(format!("Set `namespace: {namespace}`.")));
     }
     if let Some(scaler) = scaler_of(world.stage.set()?.as_ref(), &redis.workload) {
-        return Err(Failure::violated_at(scaler.place.clone(), format!("{} changes the number of its replicas", scaler.key())));
+        let failure = Failure::violated_at(scaler.place.clone(), format!("{} changes the number of its replicas", scaler.key()));
+        failures.push(failure.fixed_by(format!("Remove {}.", scaler.key())));
     }
     // An absent field is one replica, as the API server's default has it.
     let found = workload.json.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
-    if found == replicas {
-        return Ok(());
+    if redis.workload.kind == "DaemonSet" {
+        let failure = Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
+        failures.push(failure.unsafely_fixed_by("Run Redis in a StatefulSet or a Deployment."));
+    } else if found != replicas {
+        let failure = Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {found} replicas"));
+        failures.push(failure.unsafely_fixed_by(format!("Set `replicas: {replicas}`.")));
     }
-    Err(Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {found} replicas")))
+    Failure::all(failures)
 }
 
 /// What scales the workload by itself.
@@ -163,18 +169,21 @@ async fn the_probe_runs(world: &mut World, probe: String, command: String, delay
     };
     let words: Vec<&str> =
         found.pointer("/exec/command").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect();
+    let mut failures = Vec::new();
     if !decides(&words, &command) {
         let runs = if words.is_empty() { "no command".into() } else { words.join(" ") };
-        return Err(Failure::violated_at(workload.place_of(&pointer), format!("the {probe} probe runs {runs} and not {command}")));
+        let failure = Failure::violated_at(workload.place_of(&pointer), format!("the {probe} probe runs {runs} and not {command}"));
+        failures.push(failure.fixed_by(format!("Let the `{probe}Probe` run `{command}`.")));
     }
     for (field, expected, default) in [("initialDelaySeconds", delay, 0), ("periodSeconds", period, 10), ("timeoutSeconds", timeout, 1)] {
         let seconds = found.get(field).and_then(Value::as_i64).unwrap_or(default);
         if seconds != expected {
             let place = workload.place_of(&format!("{pointer}/{field}"));
-            return Err(Failure::violated_at(place.clone(), format!("{field} of the {probe} probe is {seconds} and not {expected}")));
+            let failure = Failure::violated_at(place, format!("{field} of the {probe} probe is {seconds} and not {expected}"));
+            failures.push(failure.fixed_by(format!("Set `{field}: {expected}`.")));
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Whether it is the command's own end that a probe ends with. A shell around it and a pipe to a stricter judge change nothing of what is
@@ -216,14 +225,17 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     let pod = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
     let own = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
     let non_root = workload.json.pointer(&own).or_else(|| workload.json.pointer(&pod));
+    let mut failures = Vec::new();
     if non_root != Some(&Value::Bool(true)) {
-        return Err(Failure::violated_at(workload.place_of(&own), "runAsNonRoot is not true"));
+        let failure = Failure::violated_at(workload.place_of(&own), "runAsNonRoot is not true");
+        failures.push(failure.fixed_by("Set `runAsNonRoot: true`. The container starts only if its `runAsUser` is not 0."));
     }
     let escalation = format!("{}/securityContext/allowPrivilegeEscalation", redis.container_pointer());
     if workload.at(&escalation) != Some(&Value::Bool(false)) {
-        return Err(Failure::violated_at(workload.place_of(&escalation), "allowPrivilegeEscalation is not false"));
+        let failure = Failure::violated_at(workload.place_of(&escalation), "allowPrivilegeEscalation is not false");
+        failures.push(failure.fixed_by("Set `allowPrivilegeEscalation: false`."));
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// The built-in document forbids storage for Redis only. These are the other workloads, and the claims and volumes that they use.
@@ -242,21 +254,25 @@ fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
 async fn no_object_persists(world: &mut World) -> Step {
     let set = world.stage.written()?;
     let of_others = storage_of_others(world, &set)?;
+    let mut failures = Vec::new();
     for object in set.objects.iter().filter(|object| !of_others.contains(&object.key())) {
         let key = object.key();
         if matches!(key.kind.as_str(), "PersistentVolume" | "PersistentVolumeClaim") {
-            return Err(Failure::violated_at(object.place.clone(), format!("{key} is there")));
+            failures.push(Failure::violated_at(object.place.clone(), format!("{key} is there")));
         }
-        if let Some((pointer, template)) = object.items_at("/spec/volumeClaimTemplates").next() {
-            return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} makes the claim {}", template["metadata"]["name"])));
+        for (pointer, template) in object.items_at("/spec/volumeClaimTemplates") {
+            failures
+                .push(Failure::violated_at(object.place_of(&pointer), format!("{key} makes the claim {}", template["metadata"]["name"])));
         }
         let volumes = Workload::of(object).map(|workload| object.items_at(&format!("{}/volumes", workload.pod_spec())));
         for (pointer, volume) in volumes.into_iter().flatten() {
             if volume.get("persistentVolumeClaim").is_some() || volume.pointer("/ephemeral/volumeClaimTemplate").is_some() {
-                return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} mounts a claim as volume {}", volume["name"])));
+                failures
+                    .push(Failure::violated_at(object.place_of(&pointer), format!("{key} mounts a claim as volume {}", volume["name"])));
             }
         }
     }
+    Failure::all(failures)?;
     // A directory of the node and a share outlive the pod without any claim.
     let (workload, redis) = redis(world)?;
     let data = &redis.role.data;

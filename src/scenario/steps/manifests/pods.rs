@@ -92,13 +92,10 @@ fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
         "ConfigMap" | "Secret" => !stage.case.is_built_in(),
         _ => false,
     };
-    match set.objects.iter().filter(|object| stage.is_stand_in(&object.key())).find(must_be_in_a_file) {
-        Some(made) => Err(Failure::violated_at(
-            made.place.clone(),
-            format!("{} {:?} not found in the manifests", made.kind().to_lowercase(), made.name()),
-        )),
-        None => Ok(()),
-    }
+    let missing = |made: &Object| {
+        Failure::violated_at(made.place.clone(), format!("{} {:?} not found in the manifests", made.kind().to_lowercase(), made.name()))
+    };
+    Failure::all(set.objects.iter().filter(|object| stage.is_stand_in(&object.key())).filter(must_be_in_a_file).map(missing))
 }
 
 /// Whether the kubelet has taken up every container of the pod: it runs, has ended, or waits for its image or after an end.

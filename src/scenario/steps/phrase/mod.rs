@@ -105,12 +105,26 @@ pub(crate) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
     }
 }
 
-/// The explanation and the change in the doc comment of a step.
-pub(super) fn split(comment: &str) -> (&str, Option<Fix>) {
-    let parts = [(" Fix: ", true), (" Unsafe fix: ", false)].into_iter().find_map(|(mark, is_safe)| {
-        comment.split_once(mark).map(|(explanation, text)| (explanation, Some(Fix::advice(text.to_owned(), is_safe))))
-    });
-    parts.unwrap_or((comment, None))
+const MARKS: [&str; 2] = [" Fix", " Unsafe fix"];
+
+/// One `Fix` line of a step.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    /// Such as `with Sentinels`. All must hold.
+    pub(in crate::scenario::steps) conditions: Vec<String>,
+    pub(in crate::scenario::steps) fix: Fix,
+}
+
+/// The explanation and the changes in the doc comment of a step.
+pub(super) fn split(comment: &str) -> (&str, Vec<Change>) {
+    let (mut rest, mut changes) = (comment, Vec::new());
+    while let Some((start, mark)) = MARKS.iter().filter_map(|mark| Some((rest.rfind(mark)?, *mark))).max() {
+        let Some((conditions, text)) = rest[start + mark.len()..].split_once(": ") else { break };
+        let conditions = conditions.split(',').map(str::trim).filter(|condition| !condition.is_empty()).map(str::to_owned).collect();
+        changes.insert(0, Change { conditions, fix: Fix::advice(text.to_owned(), mark == MARKS[0]) });
+        rest = &rest[..start];
+    }
+    (rest, changes)
 }
 
 #[cfg(test)]

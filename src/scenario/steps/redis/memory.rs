@@ -160,7 +160,8 @@ fn pressure(world: &World) -> Step<&Pressure> {
 }
 
 /// Redis must have accepted every write of the earlier step that filled its memory.
-/// Unsafe fix: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
+/// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
+/// Fix otherwise: Raise `maxmemory`.
 #[then("no write was refused")]
 async fn no_write_was_refused(world: &mut World) -> Step {
     refused_none(pressure(world)?).map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&POLICY)))
@@ -180,7 +181,8 @@ fn refused_none(pressure: &Pressure) -> Step {
 }
 
 /// Counts which keys Redis evicted. This share or more must be keys that were never read.
-/// Unsafe fix: Set `maxmemory-policy allkeys-lru`, and `maxmemory-samples` to 5 or more.
+/// Unsafe fix without `maxmemory-policy allkeys-lru`: Set `maxmemory-policy allkeys-lru`.
+/// Fix otherwise: Raise `maxmemory-samples`.
 #[then(expr = "at least {int} percent of the evicted keys had been idle")]
 async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
@@ -199,7 +201,8 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
 }
 
 /// Counts which keys Redis evicted. No more than this share may be keys that were read all the time.
-/// Unsafe fix: Set `maxmemory-policy` to `allkeys-lru` or `allkeys-lfu`, and `maxmemory-samples` to 5 or more.
+/// Unsafe fix without `maxmemory-policy allkeys-lru`, without `maxmemory-policy allkeys-lfu`: Set `maxmemory-policy allkeys-lru`.
+/// Fix otherwise: Raise `maxmemory-samples`.
 #[then(expr = "at most {int} percent of the evicted keys were in use")]
 async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
@@ -214,7 +217,8 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
 }
 
 /// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one value.
-/// Unsafe fix: Set `maxmemory` and `maxmemory-policy allkeys-lru`.
+/// Unsafe fix without `maxmemory`: Set `maxmemory`.
+/// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
 #[then("used memory stays within maxmemory and one write")]
 async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
     let endpoint = world.endpoint(0).await?;
@@ -260,7 +264,7 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
 }
 
 /// Redis may evict complete streams, but must not remove single entries.
-/// Unsafe fix: Set `maxmemory-policy allkeys-lru`.
+/// Unsafe fix without `maxmemory-policy allkeys-lru`: Set `maxmemory-policy allkeys-lru`.
 #[then("each stream is whole or gone")]
 async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     let pressure = pressure(world)?;
@@ -337,7 +341,8 @@ async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>
 }
 
 /// Redis must have survived the full memory and 64 MB of unread replies without an OOM kill.
-/// Fix: Raise the memory limit to at least 1.5 times `maxmemory`.
+/// Unsafe fix without `maxmemory`: Set `maxmemory` to at most two thirds of the memory limit.
+/// Fix otherwise: Raise the memory limit, or lower `maxmemory`.
 #[then("Redis was not killed for memory")]
 async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
     match &pressure(world)?.death {

@@ -142,7 +142,9 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
 }
 
 /// Checks where the running Redis writes its append-only files, and that they are not empty.
-/// Unsafe fix: Set `appendonly yes`, and `dir` to the path at which the claim {1} is mounted.
+/// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
+/// Unsafe fix without the claim {1}: Mount the claim {1} at the directory that `dir` names.
+/// Unsafe fix otherwise: Keep `dir` and `appenddirname` on the claim {1}, with no other volume below them.
 #[then(expr = "the append-only files lie on the claim {string} and hold bytes")]
 async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
@@ -191,7 +193,9 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
 }
 
 /// Redis must not have written any file there. Files from ConfigMaps and Secrets are ignored.
-/// Unsafe fix: Set `save ""` and `appendonly no`.
+/// Unsafe fix with snapshots: Set `save ""`.
+/// Unsafe fix with `appendonly yes`: Set `appendonly no`.
+/// Unsafe fix otherwise: Remove what writes these files.
 #[then("the data directory is empty")]
 async fn the_data_directory_is_empty(world: &mut World) -> Step {
     let (directory, mut names) = data_directory(world).await?;
@@ -211,7 +215,9 @@ fn is_shown(data: &Data, path: &str) -> bool {
 }
 
 /// Checks the settings and the log of the previous container: Redis must have shut down without writing a snapshot.
-/// Unsafe fix: Set `save ""`, and remove `shutdown-on-sigterm`.
+/// Unsafe fix with snapshots: Set `save ""`.
+/// Unsafe fix with `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
+/// Unsafe fix otherwise: Remove the hook or script that makes Redis save.
 #[then("the log of the ended Redis tells that it saved nothing")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     // The directory is gone with the container, so only the log can show a snapshot.

@@ -80,12 +80,14 @@ impl World {
         let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(100));
         wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
         let all = self.every_redis().await?;
+        let mut failures = Vec::new();
         for redis in &all {
             let comparison = self.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
             if !comparison.is_whole() {
-                return Err(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
+                failures.push(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
             }
         }
+        Failure::all(failures)?;
         self.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
         Ok(())
     }
@@ -137,14 +139,15 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
 /// Fix: Set the last number of `sentinel monitor` to the smallest majority: 2 of 3 Sentinels, or 3 of 5.
 #[then("their quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
+    let mut failures = Vec::new();
     for (member, monitor) in world.all_agree().await?.view().monitors() {
         let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
         if quorum != all / 2 + 1 {
             let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
-            return Err(Failure::violated(seen).pointing_to(world.stage.place_of_monitor()));
+            failures.push(Failure::violated(seen).pointing_to(world.stage.place_of_monitor()));
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Counts the Sentinels in the manifests. Four survive no more failures than three.
@@ -176,17 +179,18 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
         return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
     }
     let doubt = stands_in.then(|| format!("{image} was not pulled, so its version is unknown"));
+    let mut failures = Vec::new();
     for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
         let version = version.ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?.to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");
-            return Err(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).unless(doubt));
+            failures.push(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).unless(doubt.clone()));
         }
         world.stage.note(format!("Redis {version}"));
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Whether every version that the tag can mean is older: `7` means the latest 7.x.

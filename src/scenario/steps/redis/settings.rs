@@ -131,7 +131,8 @@ async fn redis_does_not_start(world: &mut World, line: String) -> Step {
 }
 
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
-/// Unsafe fix: Set `maxmemory`, and the memory limit to {1} percent of it.
+/// Unsafe fix without `maxmemory`: Set `maxmemory`.
+/// Unsafe fix: Set the memory limit to {1} percent of `maxmemory`.
 #[then(expr = "its container may have {int} percent of maxmemory")]
 async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
     let (object, redis, place) =
@@ -149,7 +150,8 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
 }
 
 /// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is killed before it evicts keys.
-/// Unsafe fix: Set `maxmemory`, and the memory limit to at least 1.5 times as much.
+/// Unsafe fix without `maxmemory`: Set `maxmemory` to at most two thirds of the memory limit.
+/// Fix otherwise: Raise the memory limit to at least 1.5 times `maxmemory`.
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     let (object, redis, endpoint) = (world.stage.redis_object()?, world.stage.redis()?, world.endpoint(0).await?);

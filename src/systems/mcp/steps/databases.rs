@@ -22,25 +22,21 @@ struct Written(Vec<(String, u64)>);
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
     world.stage.needs_real_databases()?;
-    let (servers, mut missing, mut listed) = (world.stage.databases()?, None, Vec::new());
+    let (servers, mut failures, mut listed) = (world.stage.databases()?, Vec::new(), Vec::new());
     for row in &rows(step)?[1..] {
         let port: u64 = row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
         listed.push(port);
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
             // What the others do counts more than that one is not here.
             let failure = missing_server(world.stage.set()?.as_ref(), port);
-            if failure.cause().is_none() {
-                return Err(failure);
-            }
-            missing = missing.or(Some(failure));
+            failures.push(failure.fixed_by(format!("Give the server a Service on port {port}.")));
             continue;
         };
         let database = server.database.map_or_else(|| "none".to_owned(), |number| number.to_string());
         if database != row[1] {
-            return Err(Failure::violated_at(
-                server.place.clone(),
-                format!("{} on port {port} uses database {database} where the document says {}", server.workload.key(), row[1]),
-            ));
+            let seen = format!("{} on port {port} uses database {database} where the document says {}", server.workload.key(), row[1]);
+            let change = format!("Set `REDIS_DB` of {} to {}.", server.workload.name(), row[1]);
+            failures.push(Failure::violated_at(server.place.clone(), seen).unsafely_fixed_by(change));
         }
         let set = world.stage.set()?;
         let Some(workload) = Workload::of(&server.workload) else { continue };
@@ -50,7 +46,8 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
                 .any(|target| target.to_string() == listens.trim())
         {
             let name = server.workload.key();
-            return Err(Failure::violated_at(place, format!("the Service on port {port} leads past {name}, whose MCP_PORT is {listens}")));
+            let seen = format!("the Service on port {port} leads past {name}, whose MCP_PORT is {listens}");
+            failures.push(Failure::violated_at(place, seen).fixed_by(format!("Let the `targetPort` for {} be its `MCP_PORT`.", name.name)));
         }
     }
     let mut users: BTreeMap<u64, String> = BTreeMap::new();
@@ -60,11 +57,12 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         {
             let name = server.workload.key().to_string();
             if let Some(other) = users.insert(port, name.clone()) {
-                return Err(Failure::violated(format!("port {port} is used by {other} and {name}")));
+                let failure = Failure::violated(format!("port {port} is used by {other} and {name}"));
+                failures.push(failure.fixed_by("Give each server a port of its own."));
             }
         }
     }
-    missing.map_or(Ok(()), Err)
+    Failure::all(failures)
 }
 
 /// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur twice.
@@ -77,10 +75,12 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
         return Err(Failure::absent("no server has a database number"));
     }
     servers.sort_by_key(|server| server.database);
-    let Some(users) = servers.chunk_by(|one, other| one.database == other.database).find(|users| users.len() > 1) else { return Ok(()) };
-    let names: Vec<String> = users.iter().map(|server| format!("{} ({})", server.workload.key(), server.place)).collect();
-    let failure = Failure::violated(format!("database {} is used by {}", users[0].database.unwrap_or_default(), names.join(" and ")));
-    Err(failure.standing_at(users.iter().map(|server| server.place.clone())))
+    let share = |users: &[Server]| {
+        let names: Vec<String> = users.iter().map(|server| format!("{} ({})", server.workload.key(), server.place)).collect();
+        let failure = Failure::violated(format!("database {} is used by {}", users[0].database.unwrap_or_default(), names.join(" and ")));
+        failure.standing_at(users.iter().map(|server| server.place.clone()))
+    };
+    Failure::all(servers.chunk_by(|one, other| one.database == other.database).filter(|users| users.len() > 1).map(share))
 }
 
 /// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its own. Without a number it uses 0.
@@ -94,16 +94,17 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
                 .iter()
                 .any(|server| server.workload.key() == key && (server.database.is_some() || server.ports.contains(&CALCULATOR)))
     };
+    let mut failures = Vec::new();
     for workload in set.workloads().filter(|workload| workload.lasts() && !is_known(workload.object.key())) {
         let by_default = || variable(&set, &workload, "REDIS_HOST").map(|(_, place)| (0, place));
         if let Some((number, place)) = database(&set, &workload).or_else(by_default)
             && let Some(server) = servers.iter().find(|server| server.database == Some(number))
         {
             let text = format!("{} uses database {number}, which belongs to {}", workload.object.key(), server.workload.key());
-            return Err(Failure::violated_at(place, text));
+            failures.push(Failure::violated_at(place, text));
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Writes 20 keys for each server, with the address, database and password from the server's own environment.
@@ -142,19 +143,20 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
     if servers.is_empty() {
         return Err(Failure::broken("no server's keys were written by an earlier step"));
     }
+    let mut failures = Vec::new();
     for (server, database) in &servers {
         let keys = world.keys(*database, "*").await?;
         let own = keys.iter().filter(|key| key.starts_with(&format!("{server}:"))).count();
         if own != 20 {
-            return Err(Failure::violated(format!("{server} sees {own} of its own 20 keys in database {database}")));
+            failures.push(Failure::violated(format!("{server} sees {own} of its own 20 keys in database {database}")));
         }
         let is_foreign = |key: &&String| servers.iter().any(|(other, _)| other != server && key.starts_with(&format!("{other}:")));
         if let Some(key) = keys.iter().find(is_foreign) {
             let places = world.stage.databases()?.into_iter().filter(|other| other.database == Some(*database));
-            return Err(
-                Failure::violated(format!("{server} sees {key} in database {database}")).standing_at(places.map(|other| other.place))
+            failures.push(
+                Failure::violated(format!("{server} sees {key} in database {database}")).standing_at(places.map(|other| other.place)),
             );
         }
     }
-    Ok(())
+    Failure::all(failures)
 }

@@ -57,20 +57,24 @@ fn compare(page: &Document, expected: &[Vec<String>]) -> Step<Vec<String>> {
     let Some(table) = candidates.min_by_key(|table| std::cmp::Reverse((columns(table), matches(table)))) else {
         return Err(Failure::skipped(format!("{} has no table with columns like {}", page.file.display(), header.join(", "))));
     };
+    let mut failures = Vec::new();
     for cells in expected {
         let Some(found) = row(table, &header[0], &cells[0]) else {
             // Nor need it list a server without a database.
             if header.iter().zip(cells).any(|(heading, cell)| heading == DATABASE && number(cell).is_none()) {
                 continue;
             }
-            return Err(Failure::violated_at(table.place.clone(), format!("the table has no row for {}", cells[0])));
+            let failure = Failure::violated_at(table.place.clone(), format!("the table has no row for {}", cells[0]));
+            failures.push(failure.fixed_by(format!("Add the row `{}`.", cells.join(" | "))));
+            continue;
         };
         for (heading, expected) in header.iter().zip(cells).skip(1) {
             let Some(says) = column(table, heading).map(|index| found.cell(index)) else { continue };
             let is_same = if [DATABASE, PORT].contains(&heading.as_str()) { number(says) == number(expected) } else { says == expected };
             if !is_same {
                 let text = format!("the table says {says} under {heading} for {} where the document says {expected}", cells[0]);
-                return Err(Failure::violated_at(found.place.clone(), text));
+                let change = format!("Write {expected} under {heading} for {}.", cells[0]);
+                failures.push(Failure::violated_at(found.place.clone(), text).fixed_by(change));
             }
         }
     }
@@ -79,10 +83,12 @@ fn compare(page: &Document, expected: &[Vec<String>]) -> Step<Vec<String>> {
         for row in table.rows.iter().filter(|row| number(row.cell(index)).is_some() || table.header[index] == header[0]) {
             if let Some(other) = seen.insert(row.cell(index), row) {
                 let text = format!("the table says {} a second time, after {}", row.cell(index), other.place);
-                return Err(Failure::violated_at(row.place.clone(), text));
+                failures
+                    .push(Failure::violated_at(row.place.clone(), text).fixed_by(format!("Let only one row have {}.", row.cell(index))));
             }
         }
     }
+    Failure::all(failures)?;
     Ok(header[1..].iter().filter(|heading| column(table, heading).is_none()).cloned().collect())
 }
 
@@ -168,17 +174,25 @@ async fn the_table_says_what_the_manifests_do(world: &mut World, name: String) -
     else {
         return Err(Failure::skipped(format!("{} has no table with database numbers and ports", path.display())));
     };
+    let mut failures = Vec::new();
     for server in world.stage.databases()? {
         let Some(used) = server.database else { continue };
         let workload = server.workload.key();
-        let problem = match table.rows.iter().find(|row| number(row.cell(port)).is_some_and(|port| server.ports.contains(&port))) {
+        let (problem, change) = match table.rows.iter().find(|row| number(row.cell(port)).is_some_and(|port| server.ports.contains(&port)))
+        {
             Some(row) if number(row.cell(database)) == Some(used) => continue,
-            Some(row) => format!("{workload} uses database {used}, where {} says {}", row.place, row.cell(database)),
-            None => format!("{} has no row for {workload}, which uses database {used}", path.display()),
+            Some(row) => (
+                format!("{workload} uses database {used}, where {} says {}", row.place, row.cell(database)),
+                format!("Write database {used} into the row of {}.", workload.name),
+            ),
+            None => (
+                format!("{} has no row for {workload}, which uses database {used}", path.display()),
+                format!("Add a row for {} to {name}.", workload.name),
+            ),
         };
-        return Err(Failure::violated_at(server.place, problem));
+        failures.push(Failure::violated_at(server.place, problem).fixed_by(change));
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 #[cfg(test)]
@@ -193,6 +207,7 @@ mod tests {
     #[case::wrong_number("Service|Database\n-|-\nminio|2", Err((true, "says 2 under Redis DB")))]
     #[case::number_given_twice("Service|Database\n-|-\nminio|1\nmail|1", Err((true, "a second time")))]
     #[case::row_missing("Service|Database\n-|-\ncalculator|none\nmail|4", Err((true, "no row for minio")))]
+    #[case::every_offender("Service|Database\n-|-\nminio|2\nmail|2", Err((true, "says 1, at a.md:3\nthe table says 2 a second time")))]
     #[case::a_list("* minio: 1", Err((false, "no table")))]
     fn a_table_is_judged_by_its_content(#[case] page: &str, #[case] expected: Result<usize, (bool, &str)>) {
         let table = [["Server", DATABASE, PORT], ["minio", "1", "8002"], ["calculator", "N/A", "8000"]];

@@ -72,9 +72,8 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     let (reads, hits) = all.iter().fold((0, 0), |(reads, hits), seen| (reads + seen.reads, hits + seen.hits));
     let Some(&longest) = latencies.last() else { return Err(Failure::broken("nothing has changed")) };
     // A client that never asks Redis sees every change at once.
-    if let Some((service, _)) = services.iter().zip(&all).find(|(_, seen)| seen.hits == 0) {
-        return Err(Failure::violated(format!("{service} had no answer from the cache")));
-    }
+    let uncached = services.iter().zip(&all).filter(|(_, seen)| seen.hits == 0);
+    Failure::all(uncached.map(|(service, _)| Failure::violated(format!("{service} had no answer from the cache"))))?;
     let within = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
     let words = format!(
         "{} clients saw {} changes: half of them within {} ms, 99 of 100 within {} ms, the last after {longest} ms",

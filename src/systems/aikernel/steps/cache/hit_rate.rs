@@ -72,7 +72,8 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
 }
 
 /// Checks the hit rate of those requests. It only counts if Redis had to evict keys meanwhile.
-/// Fix: Raise `ResourceCacheTtlSeconds`, and let Redis evict by `allkeys-lru` or `allkeys-lfu`.
+/// Fix: Raise `ResourceCacheTtlSeconds`.
+/// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
 #[then(expr = "at least {int} percent of it is there")]
 async fn at_least_so_much_is_there(world: &mut World, wanted: u32) -> Step {
     let Some(Demand { tally, keys, evicted }) = world.state.get::<Use>().demand else {

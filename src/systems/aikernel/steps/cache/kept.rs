@@ -82,6 +82,7 @@ async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Ste
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
         return Err(Failure::broken("the table has a row for each kind, with the columns what and seconds"));
     }
+    let mut failures = Vec::new();
     for row in rows {
         let known = KINDS.iter().find(|(words, ..)| *words == row[0]);
         let (_, kind, setting) = known.ok_or_else(|| Failure::broken(format!("clients know no {}", row[0])))?;
@@ -98,15 +99,18 @@ async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Ste
                     passed.as_secs_f64(),
                     wanted.as_secs()
                 );
-                return Err(Failure::violated(words).pointing_to(world.stage.place_of_service_setting(setting)));
+                let failure = Failure::violated(words).pointing_to(world.stage.place_of_service_setting(setting));
+                failures.push(failure.fixed_by(format!("Set `{setting}` to {}.", wanted.as_secs())));
+                // One key stands for its kind.
+                break;
             }
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must be able to read both.
-/// Fix: Set `EnableCompression` to true and `CompressionThresholdBytes` to {1}.
+/// Fix: Compress every text above {1} bytes: `EnableCompression` or `CompressionThresholdBytes` prevents it.
 #[then(expr = "texts of up to {int} bytes can be read there, and longer ones are compressed")]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
     let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, world.services().await?);
@@ -128,7 +132,13 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
             (!value.starts_with(&GZIP) || value.len() >= length).then_some("is not compressed in Redis")
         };
         if let Some(wrong) = wrong {
-            return Err(Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key)).pointing_to(place));
+            let failure = Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key)).pointing_to(place);
+            // A short text was compressed, so compression is on.
+            return Err(if length <= threshold {
+                failure.fixed_by(format!("Raise `CompressionThresholdBytes` to {threshold}."))
+            } else {
+                failure
+            });
         }
         // Another client gets the same.
         let other = &services[(id + 1) % services.len()];

@@ -46,8 +46,9 @@ impl Scrape {
 /// Waits until the client has published its figures twice, and gives the time between.
 async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step<f64> {
     let first = Scrape::of(service).await?;
-    if let Some(missing) = METRICS.names().iter().find(|name| first.sum(name).is_none()) {
-        return Err(Failure::violated(format!("{service} does not show {missing}")));
+    let missing: Vec<&str> = METRICS.names().into_iter().filter(|name| first.sum(name).is_none()).collect();
+    if !missing.is_empty() {
+        return Err(Failure::violated(format!("{service} does not show {}", missing.join(", "))).fixed_by("Turn the client's metrics on."));
     }
     let (before, published) = first.asked();
     // Something that the next figures must have in them, and these never.
@@ -72,7 +73,7 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
 }
 
 /// Reads `/metrics` of each client until its cache figures change. The interval may differ by 2 seconds.
-/// Fix: Turn the client's metrics on, and set `PublishIntervalSeconds` to {1}.
+/// Fix: Set `PublishIntervalSeconds` to {1}.
 #[then(expr = "their statistics are published every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
     let (services, place) = (world.services().await?, world.stage.place_of_service_setting("PublishIntervalSeconds"));

@@ -29,29 +29,28 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 }
 
 /// Each client must give up connecting after exactly this number of attempts and then answer without the cache.
-/// Fix: Set `AbortOnConnectFail` to false and `ConnectRetry` to {1}.
+/// Fix: Set `ConnectRetry` to {1}.
 #[then(expr = "each of them answers without it, having tried to connect {int} times")]
 async fn each_answers_without_it(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
     let (services, target) = (world.services().await?, world.stage.target().await?);
+    let mut failures = Vec::new();
     for service in services {
         let status = service.wait_until(world.stage.default_timeout(), "go on without Redis", |status| status.gave_up_after > 0).await;
-        target
-            .get(&service.pod)
-            .await?
-            .iter()
-            .try_for_each(has_not_ended)
-            .map_err(|failure| failure.pointing_to(world.stage.place_of_service_setting("AbortOnConnectFail")))?;
+        target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(|failure| {
+            failure.pointing_to(world.stage.place_of_service_setting("AbortOnConnectFail")).fixed_by("Set `AbortOnConnectFail` to false.")
+        })?;
         let status = status.map_err(|failure| failure.pointing_to(place.clone()))?;
         if status.gave_up_after != attempts {
-            return Err(Failure::violated(format!("{service} went on after {} attempts", status.gave_up_after)).pointing_to(place));
+            failures
+                .push(Failure::violated(format!("{service} went on after {} attempts", status.gave_up_after)).pointing_to(place.clone()));
         }
         let thing = service.thing("resource", 0).await?;
         if thing.from_cache || thing.text.is_empty() {
             return Err(Failure::broken(format!("{service} has {} from a Redis that is not there", thing.key)));
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
@@ -71,14 +70,20 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let services = world.services().await?;
     let waits = services.iter().map(|service| waits_of(service, wanted));
     let waits = try_join_all(waits).await?;
+    let mut failures = Vec::new();
     for (service, (answer, connection)) in services.iter().zip(waits.iter().copied()) {
         for (took, what, setting) in [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")] {
             if !is_about(took, wanted) {
                 let words = format!("{service} waits {took} ms for {what}");
-                return Err(Failure::violated(words).pointing_to(world.stage.place_of_service_setting(setting)));
+                failures.push(
+                    Failure::violated(words)
+                        .pointing_to(world.stage.place_of_service_setting(setting))
+                        .fixed_by(format!("Set `{setting}` to {wanted}.")),
+                );
             }
         }
     }
+    Failure::all(failures)?;
     let (answer, connection) = waits.into_iter().fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)));
     world.stage.note(format!("clients wait {answer} ms at most for an answer, and {connection} ms for a connection"));
     Ok(())

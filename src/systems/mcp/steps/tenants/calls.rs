@@ -54,16 +54,18 @@ impl World {
 /// Fix: In the server's code, store each tenant in Redis and load them all at the start.
 #[then(expr = "the {string} server works for the tenant {string} as before")]
 async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
         if let Err(seen) = world.works_as_before(&server, &tenant).await? {
             let seen = format!("{server} does not know {tenant:?} any more: {seen}");
             // The volume is to blame only if Redis has lost the key.
             let is_lost = matches!(world.stored_tenant(&server, &tenant).await, Ok(None));
-            return Err(if is_lost { world.stage.blame_persistence(Failure::violated(seen)) } else { server.violation(seen) });
+            failures.push(if is_lost { world.stage.blame_persistence(Failure::violated(seen)) } else { server.violation(seen) });
+            continue;
         }
         world.stage.note(format!("{server} answers {} for {tenant:?} as before", server.invocation(Purpose::Call)?.tool));
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Calls the server's tool for this tenant. The answer must show this text, or the table or bucket that is named after it.
@@ -71,6 +73,7 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
 #[then(expr = "the {string} server works for the tenant {string} by the text {string}")]
 async fn the_server_works_by_the_text(world: &mut World, server: String, tenant: String, text: String) -> Step {
     let servers = world.servers(&server).await?;
+    let mut failures = Vec::new();
     for server in &servers {
         let called = world.call_for(server, &tenant).await?;
         if let Called::Done(answer) = &called {
@@ -86,27 +89,28 @@ async fn the_server_works_by_the_text(world: &mut World, server: String, tenant:
         if world.state.get::<Register>().in_guessed_variable.contains(&server.tenant_key(&tenant)) {
             return Err(unknown_environment(&servers)?);
         }
-        return Err(server.violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}")));
+        failures.push(server.violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}")));
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Calls the server's tool for this tenant. The server must answer with an error.
 /// Unsafe fix: Let the server refuse an unknown tenant. If Redis has kept this one, correct the document or use an `emptyDir`.
 #[then(expr = "the {string} server knows no tenant {string}")]
 pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String, tenant: String) -> Step {
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
         match world.call_for(&server, &tenant).await? {
             Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             Called::Done(answer) => {
-                return Err(
-                    Failure::violated(format!("{server} still works for {tenant:?}: {answer}")).standing_at(world.stage.place_of_data())
+                failures.push(
+                    Failure::violated(format!("{server} still works for {tenant:?}: {answer}")).standing_at(world.stage.place_of_data()),
                 );
             }
-            other => return Err(server.violation(format!("{server} gives no error for {tenant:?}: {other}"))),
+            other => failures.push(server.violation(format!("{server} gives no error for {tenant:?}: {other}"))),
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// The server must have logged a problem with Redis or with saving since Redis was stopped.

@@ -38,15 +38,17 @@ impl Stage {
 /// Fix: Set `REDIS_PORT` for the server, or `enableServiceLinks: false` for its pod.
 #[then("no server depends on the default of REDIS_PORT")]
 async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
+    let mut failures = Vec::new();
     for server in world.stage.databases()?.iter().filter(|server| server.database.is_some()) {
         let Some((text, place)) = world.stage.injected_port(&server.workload.key())? else { continue };
         let name = SERVERS.iter().find(|(_, port, _)| server.ports.contains(port)).map_or(server.workload.name(), |(name, ..)| name);
         if world.stage.crashes(name).await? {
-            return Err(Failure::violated_at(place, format!("the server crashes: {text}")));
+            failures.push(Failure::violated_at(place, format!("the server crashes: {text}")));
+            continue;
         }
         world.warn(Failure::violated_at(place, text))?;
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 impl World {

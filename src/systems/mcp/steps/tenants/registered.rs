@@ -166,6 +166,7 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
 #[when(expr = "somebody wants to register these tenants at the {string} server")]
 async fn somebody_wants_to_register_these(world: &mut World, step: &gherkin::Step, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
         for row in &rows(step)?[1..] {
             let [name, times] = &row[..] else { return Err(Failure::broken("a row has a name and how often it is repeated")) };
@@ -182,27 +183,28 @@ async fn somebody_wants_to_register_these(world: &mut World, step: &gherkin::Ste
                     .then(|| format!("refuses {name:?}, but stores a key for it")),
             };
             if let Some(problem) = problem {
-                return Err(server.violation(format!("{server} {problem}")));
+                failures.push(server.violation(format!("{server} {problem}")));
             }
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// For each registration of the earlier step: Redis must hold this tenant, or the server must have refused it and stored nothing.
 /// Fix: In the server's code, store a tenant if and only if its registration succeeds.
 #[then("each is kept under its own name, or refused and not kept")]
 async fn each_is_kept_or_refused(world: &mut World) -> Step {
+    let mut failures = Vec::new();
     for Attempt { server, tenant, answer } in world.last_attempts()? {
         let name = format!("{:?}", tenant.chars().take(20).collect::<String>());
         match (&answer, world.stored_tenant(&server, &tenant).await?) {
             (Called::Done(_), Some(_)) => world.stage.note(format!("{server} accepts and stores {name}")),
-            (Called::Done(_), None) => return Err(server.violation(format!("{server} registers {name}, but its key is not in Redis"))),
-            (_, Some(_)) => return Err(server.violation(format!("{server} stores {name} although its registration failed: {answer}"))),
+            (Called::Done(_), None) => failures.push(server.violation(format!("{server} registers {name}, but its key is not in Redis"))),
+            (_, Some(_)) => failures.push(server.violation(format!("{server} stores {name} although its registration failed: {answer}"))),
             (_, None) => world.stage.note(format!("{server} does not store {name}: {answer}")),
         }
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Sends a registration that the server may refuse. The tenant's database or object store is unreachable, unless a step gave it one.
@@ -221,37 +223,43 @@ async fn somebody_wants_to_register(world: &mut World, tenant: String, server: S
 /// The server must have refused the last registration and must not work for this tenant.
 #[then(expr = "it is refused, and the {string} server knows no tenant {string}")]
 async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Step {
+    let mut failures = Vec::new();
     for Attempt { server, answer, .. } in world.last_attempts()? {
         match answer {
             Called::Refused(reason) => world.stage.note(format!("refused: {reason}")),
-            other => return Err(server.violation(format!("{server} registers {tenant:?}: {other}"))),
+            other => failures.push(server.violation(format!("{server} registers {tenant:?}: {other}"))),
         }
     }
+    Failure::all(failures)?;
     the_server_knows_no_tenant(world, server, tenant).await
 }
 
 /// The server must have accepted the last registration with a warning that it is not saved, as while Redis is unavailable.
 #[then("the server says that it is not kept yet")]
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
-    match world.last_attempts()?.iter().find(|attempt| !world.has_warned(attempt)) {
-        Some(Attempt { answer, .. }) => Err(Failure::violated(format!("without Redis a registration is answered with {answer}"))),
-        None => Ok(()),
-    }
+    let attempts = world.last_attempts()?;
+    let silent = attempts.iter().filter(|attempt| !world.has_warned(attempt));
+    Failure::all(
+        silent
+            .map(|Attempt { server, answer, .. }| server.violation(format!("without Redis {server} answers a registration with {answer}"))),
+    )
 }
 
 /// Redis must not hold the tenant of the last registration, and the server must have answered with an error or a warning.
 /// Fix: In the server's code, pass an error of Redis on to the caller.
 #[then("the caller learns that the tenant was not stored")]
 async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
+    let mut failures = Vec::new();
     for attempt in world.last_attempts()? {
         let Attempt { server, tenant, answer } = &attempt;
         if world.stored_tenant(server, tenant).await?.is_some() {
             return Err(Failure::broken(format!("Redis has stored {tenant:?}; make it refuse writes in an earlier step")));
         }
         if matches!(answer, Called::Done(_)) && !world.has_warned(&attempt) {
-            return Err(server.violation(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}")));
+            failures.push(server.violation(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}")));
+            continue;
         }
         world.stage.note(format!("{server} answers: {answer}"));
     }
-    Ok(())
+    Failure::all(failures)
 }

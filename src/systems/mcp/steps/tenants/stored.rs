@@ -105,41 +105,45 @@ impl World {
 /// Fix: In the server's code, store all parameters as JSON under `{4}`, without an expiry.
 #[then(expr = "database {int} holds the tenant {string} of the {string} server under {string}, with everything that it was given")]
 async fn the_database_holds_the_tenant(world: &mut World, database: u64, tenant: String, server: String, key: String) -> Step {
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
-        world.has_all_parameters(&server, &tenant, database, &key).await?;
+        failures.extend(world.has_all_parameters(&server, &tenant, database, &key).await.err());
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// The tenant's key must hold JSON with every value of its registration, under any names. Secrets may be encrypted.
 /// Fix: In the server's code, store every parameter of the registration as JSON, without an expiry.
 #[then(expr = "the {string} server has stored the tenant {string} as JSON with all its parameters")]
 async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant: String) -> Step {
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
-        world.has_all_parameters(&server, &tenant, server.database, &server.key(&tenant)).await?;
+        failures.extend(world.has_all_parameters(&server, &tenant, server.database, &server.key(&tenant)).await.err());
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// The key `mcp:SERVER:tenant:TENANT` must be in this database, and must not expire.
 /// Fix: In the server's code, select the database that `REDIS_DB` names.
 #[then(expr = "the {string} server has stored the tenant {string} in database {int}")]
 async fn the_tenant_is_stored_in(world: &mut World, server: String, tenant: String, database: u64) -> Step {
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
-        world.has_key(&server, database, &server.key(&tenant)).await?;
+        failures.extend(world.has_key(&server, database, &server.key(&tenant)).await.err());
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// The tenant's key must be in database 0 for `postgres`, 1 for `minio` and 2 for `pdf-generator`.
 /// Fix: In the server's code, connect to `redis:6379` by default and write `mcp:SERVER:tenant:{2}` without an expiry.
 #[then(expr = "the {string} server has stored the tenant {string} in its own database")]
 async fn the_tenant_is_stored_in_its_own_database(world: &mut World, server: String, tenant: String) -> Step {
+    let mut failures = Vec::new();
     for server in world.servers(&server).await? {
         let database = SERVERS.iter().find(|(name, ..)| *name == server.name).map_or(server.database, |(.., database)| *database);
-        world.has_key(&server, database, &server.key(&tenant)).await?;
+        failures.extend(world.has_key(&server, database, &server.key(&tenant)).await.err());
     }
-    Ok(())
+    Failure::all(failures)
 }
 
 /// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was unavailable.
