@@ -9,19 +9,24 @@ use super::{
     what::What,
 };
 use crate::{
+    config_file::Config,
     plan::{
         built_in::{BuiltIn, GenericMutants},
         mutants,
+        mutants::mistakes::{MISTAKES, Mistake},
     },
     report::{Answers, Purpose, Style, answered_json, answered_text, nearby},
     scenario::{
         case::Case,
-        run::{Keeping, Trial},
+        run::{Challenge, Keeping, Trial},
         selection::near,
     },
     survival::events::Needs,
     systems::BUILT_INS,
-    verdicts::{Exit, Fate, MutantResult, Mutation, ScenarioResult, Verdict},
+    verdicts::{
+        Exit, Fate, MutantResult, Mutation, Outcome, ScenarioResult, Verdict,
+        mistakes::{Mistakes, Scope},
+    },
 };
 use clap::{Args, ValueEnum};
 use std::io;
@@ -30,6 +35,9 @@ use std::io;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
+  # Make common mistakes in the manifests of your system, and see which guarantees notice
+  redis-conformance mutate shop
+
   # Try every broken variant (mutant) of one system's manifests
   redis-conformance mutate mcp
 
@@ -72,30 +80,98 @@ enum TableFormat {
 impl Mutate {
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
-        self.what.or_everything().selection().names(&arguments.config()?)?;
-        let known: Vec<&str> = BUILT_INS.mutants().map(|mutant| mutant.name).collect();
-        for wanted in &self.mutants {
-            if !known.contains(&wanted.as_str()) {
-                let near = near(wanted, known.iter().copied());
-                let hint = if near.is_empty() { known.join(", ") } else { format!("did you mean {}?", near.join(" or ")) };
-                return Err(Problem::usage(format!("there is no mutant {wanted}; {hint}")));
+        let config = arguments.config()?;
+        let selection = self.what(&config).selection();
+        selection.check_applications()?;
+        let (own, others): (Vec<_>, Vec<_>) = selection.names(&config)?.into_iter().partition(|name| config.systems.own.contains_key(name));
+        let (specific, general) = (BUILT_INS.mutants().map(|mutant| mutant.name), MISTAKES.iter().map(|mistake| mistake.mutant.name));
+        let specific: Vec<&str> = specific.collect();
+        let mut known: Vec<&str> = general.clone().filter(|_| !own.is_empty()).collect();
+        known.extend(specific.iter().filter(|_| !others.is_empty()));
+        let is_unknown = |wanted: &&String| !known.contains(&wanted.as_str()) && !specific.contains(&wanted.as_str());
+        let Some(wanted) = self.mutants.iter().find(is_unknown) else { return Ok(()) };
+        if general.clone().any(|name| name == wanted) {
+            return Err(Problem::usage(format!("{wanted} is a mistake for a system of the config file; name one: mutate SYSTEM")));
+        }
+        let near = near(wanted, known.iter().copied());
+        let hint = if near.is_empty() { known.join(", ") } else { format!("did you mean {}?", near.join(" or ")) };
+        Err(Problem::usage(format!("there is no mutant {wanted}; {hint}")))
+    }
+
+    /// What is tested. A team's systems run the applications of the config file, as in `verify`.
+    fn what(&self, config: &Config) -> What {
+        let mut what = self.what.or_everything();
+        what.applications = if what.selection().names_given().iter().all(|name| config.systems.own.contains_key(name)) {
+            config.run_applications.clone()
+        } else {
+            Some(BUILT_INS.systems().filter_map(BuiltIn::worker).map(str::to_owned).collect())
+        };
+        what
+    }
+
+    fn takes(&self, mutant: &mutants::Mutant) -> bool {
+        self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name)
+    }
+
+    fn mistakes(&self) -> Vec<&'static Mistake> {
+        MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect()
+    }
+
+    /// The selected cases of each system that gets the general mistakes.
+    fn own_cases(&self, session: &Session, config: &Config) -> Vec<Vec<Case>> {
+        let selection = self.what.selection();
+        let mut systems = Vec::new();
+        for subject in session.subjects.all.iter().filter(|subject| config.systems.own.contains_key(&subject.system.name)) {
+            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
+            if !cases.is_empty() && !self.mistakes().is_empty() {
+                systems.push(session.wait_for(Case::for_each_redis(cases)));
             }
         }
-        Ok(())
+        systems
+    }
+
+    /// Tries the general mistakes on each system, with the cases that `passes` takes. It tries none after a red baseline.
+    fn try_mistakes(&self, session: &Session, systems: &[Vec<Case>], mutation: &Mutation, passes: impl Fn(&Case) -> bool) -> Mistakes {
+        let scope = match (self.what.selection().guarantees.is_empty(), self.mutants.is_empty()) {
+            (false, true) => Scope::Guarantees,
+            (true, false) => Scope::Mistakes,
+            _ => Scope::Both,
+        };
+        let mut all = Mistakes { scope, ..Mistakes::default() };
+        for cases in systems {
+            all.systems.push(cases[0].subject.system.name.clone());
+            let Ok(set) = session.wait_for(cases[0].subject.manifests()) else { continue };
+            if !mutation.has_green_baseline() || session.interrupted() {
+                continue;
+            }
+            let challenge = Challenge {
+                set: &set,
+                cases,
+                passing: cases.iter().filter(|case| passes(case)).collect(),
+                mistakes: &self.mistakes(),
+                is_target_in_use: self.what.place.target == "cluster",
+            };
+            let (guarantees, results) = challenge.run(&|cases| session.try_cases(Purpose::Mutants, cases));
+            // What else might have noticed was not tried.
+            if !session.interrupted() {
+                all.guarantees.extend(guarantees);
+                all.results.extend(results);
+            }
+        }
+        all
     }
 
     /// Runs within the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
-        let mut what = self.what.or_everything();
-        what.applications = Some(BUILT_INS.systems().filter_map(BuiltIn::worker).map(str::to_owned).collect());
+        let what = self.what(&config);
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
         let of_selection = session.remarks();
-        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
-            self.what.selection().takes(mutant.guarantee)
-                && (self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name))
-        });
+        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| self.what.selection().takes(mutant.guarantee) && self.takes(mutant));
+        // A team's id may equal that of a built-in guarantee.
+        trials.retain(|trial| !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty());
+        let own = self.own_cases(&session, &config);
         trials.retain(|trial| match (trial.baseline[0].tagged_event().map(|event| event.spec().needs), &trial.mutant.change) {
             // No application of the user's starts without --run-applications.
             _ if trial.baseline[0].runs_applications() => has_example_worker(&trial.system),
@@ -112,7 +188,10 @@ impl Mutate {
         });
         // Several mutants share a baseline scenario: it is tried once.
         let mut baseline: Vec<Case> = Vec::new();
-        for case in trials.iter().flat_map(|trial| &trial.baseline).filter(|_| self.baseline == Baseline::Run) {
+        // Manifests that do not build take no mistake, and the baseline reports why.
+        let is_due = |case: &&Case| self.baseline == Baseline::Run || session.wait_for(case.subject.manifests()).is_err();
+        let of_trials = trials.iter().flat_map(|trial| &trial.baseline).filter(|_| self.baseline == Baseline::Run);
+        for case in of_trials.chain(own.iter().flatten().filter(is_due)) {
             if !baseline.iter().any(|known| same(known, case)) {
                 baseline.push(case.clone());
             }
@@ -139,30 +218,35 @@ impl Mutate {
             }
             results = trials.iter().zip(&tried).map(|(trial, own)| trial.judge(&of_baseline(trial), own)).collect();
         }
-        let interrupted = session.interrupted();
-        if interrupted {
+        let mut mutation =
+            Mutation { baseline: Verdict { scenarios: unchanged, ..Verdict::default() }, mutants: results, interrupted: false };
+        let passes = |case: &Case| {
+            let at = baseline.iter().position(|known| same(known, case));
+            at.is_none_or(|at| mutation.baseline.scenarios[at].outcome == Outcome::Passed)
+        };
+        let mistakes = self.try_mistakes(&session, &own, &mutation, passes);
+        if session.interrupted() {
+            (mutation.interrupted, mutation.baseline.interrupted) = (true, true);
             // What else might have noticed was not tried.
-            results.retain(|result| matches!(result.fate, Fate::Killed { .. }));
+            mutation.mutants.retain(|result| matches!(result.fate, Fate::Killed { .. }));
         }
         let folder = session.folder().to_path_buf();
-        let remarks = session.provider().remarks();
+        mutation.baseline.remarks = session.provider().remarks();
         let took = session.finish();
         of_selection.iter().for_each(|remark| super::output::print_error(&format!("note: {remark}")));
         let closed = session.close();
-        let baseline = Verdict { scenarios: unchanged, remarks, interrupted };
-        let mutation = Mutation { baseline, mutants: results, interrupted };
         let answers: Answers<'_> = trials
             .iter()
             .zip(&tried)
             .filter_map(|(trial, own)| Some(((trial.system.as_str(), trial.mutant.name), trial.answer(own)?)))
             .collect();
         print(&match self.format {
-            TableFormat::Text => answered_text(&mutation, &answers, took, &Style::of(&io::stdout(), arguments.color)),
-            TableFormat::Json => answered_json(&mutation, &answers, &what.place.target, took, env!("CARGO_PKG_VERSION")),
+            TableFormat::Text => answered_text(&mutation, &answers, &mistakes, took, &Style::of(&io::stdout(), arguments.color)),
+            TableFormat::Json => answered_json(&mutation, &answers, &mistakes, &what.place.target, took, env!("CARGO_PKG_VERSION")),
         })?;
         print_error(&format!("evidence: {}", nearby(&folder)));
         closed?;
-        Ok(if panics::any() { Exit::Bug } else { mutation.exit().exit })
+        Ok(if panics::any() { Exit::Bug } else { mistakes.exit(&mutation).exit })
     }
 }
 

@@ -42,7 +42,7 @@ If several apply, the exit code is the first of 70, 130, 1, 3 and 4.
 
 If a guarantee is not tested because of the target, such as too few nodes, the exit code stays 0. It is 4 with `--strict`, or if nothing was tested.
 
-`mutate` first runs the scenarios on the unchanged manifests. If they do not pass, it ends with their exit code.
+`mutate` first runs the scenarios on the unchanged manifests. If they do not pass, it ends with their exit code. For your own system it ends with 5 if nothing turns a guarantee red, or if no guarantee notices a mistake.
 "
 }
 

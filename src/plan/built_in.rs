@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn names_of_mutants_are_unique() {
         let mut seen = BTreeSet::new();
-        for mutant in BUILT_INS.mutants() {
+        for mutant in BUILT_INS.mutants().chain(crate::plan::mutants::mistakes::MISTAKES.iter().map(|mistake| &mistake.mutant)) {
             assert!(seen.insert(mutant.name), "{} is used twice", mutant.name);
         }
     }

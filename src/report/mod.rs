@@ -18,6 +18,7 @@ mod junit;
 mod kept;
 mod listed;
 mod messages;
+mod mistakes;
 mod mutants;
 mod predicted;
 mod problems;

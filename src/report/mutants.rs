@@ -3,9 +3,10 @@
 use super::{
     Style,
     json::{SCHEMA, exit, milliseconds, tool},
+    mistakes,
     style::{Paint, harmless, plural, seconds},
 };
-use crate::verdicts::{Exit, Fate, Mutation, finding::Finding};
+use crate::verdicts::{Exit, Fate, Mutation, finding::Finding, mistakes::Mistakes};
 use serde_json::json;
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
@@ -15,10 +16,10 @@ pub(crate) type Answers<'a> = BTreeMap<(&'a str, &'a str), Finding>;
 /// The table: mutant, guarantee, and which step killed it with which message, or that it survived.
 #[must_use]
 pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> String {
-    answered_text(mutation, &Answers::new(), took, style)
+    answered_text(mutation, &Answers::new(), &Mistakes::default(), took, style)
 }
 
-pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, took: Duration, style: &Style) -> String {
+pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, general: &Mistakes, took: Duration, style: &Style) -> String {
     let mut out = String::new();
     let mutants = &mutation.mutants;
     let mutant_width = mutants.iter().map(|mutant| mutant.mutant.chars().count()).max().unwrap_or(0);
@@ -57,7 +58,11 @@ pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, took: Du
             let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change))));
         }
     }
-    let ending = mutation.exit();
+    out.push_str(&mistakes::text(general, style));
+    if !general.systems.is_empty() && !mutation.interrupted && !mutation.has_green_baseline() {
+        out.push_str(&mistakes::red_baseline(&mutation.baseline, &general.systems, style));
+    }
+    let ending = general.exit(mutation);
     let paint = match ending.exit {
         Exit::Conformant if mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) => Paint::Good,
         Exit::Conformant => Paint::Odd,
@@ -66,7 +71,7 @@ pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, took: Du
     let _ = writeln!(
         out,
         "\n{} · baseline of {} · {}",
-        plural(mutants.len(), "mutant"),
+        plural(mutants.len() + general.counted(), "mutant"),
         plural(mutation.baseline.scenarios.len(), "scenario"),
         seconds(took)
     );
@@ -77,20 +82,30 @@ pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, took: Du
 /// The same as JSON, with the target on which they were tried.
 #[must_use]
 pub fn mutation_json(mutation: &Mutation, target: &str, took: Duration, version: &str) -> String {
-    answered_json(mutation, &Answers::new(), target, took, version)
+    answered_json(mutation, &Answers::new(), &Mistakes::default(), target, took, version)
 }
 
-pub(crate) fn answered_json(mutation: &Mutation, answers: &Answers<'_>, target: &str, took: Duration, version: &str) -> String {
+pub(crate) fn answered_json(
+    mutation: &Mutation,
+    answers: &Answers<'_>,
+    general: &Mistakes,
+    target: &str,
+    took: Duration,
+    version: &str,
+) -> String {
     let mut report = json!({
         "schema": SCHEMA,
         "tool": tool(version),
         "target": target,
         "took_ms": milliseconds(took),
-        "exit": exit(&mutation.exit()),
+        "exit": exit(&general.exit(mutation)),
         "interrupted": mutation.interrupted,
         "baseline": mutation.baseline.guarantees(),
         "mutants": mutation.mutants,
     });
+    if !general.systems.is_empty() {
+        (report["guarantees"], report["mistakes"]) = (mistakes::guarantees_json(general), json!(general.results));
+    }
     for (index, mutant) in mutation.mutants.iter().enumerate() {
         if let Some(finding) = answers.get(&(mutant.system.as_str(), mutant.mutant.as_str())) {
             report["mutants"][index]["finding"] = json!(finding);

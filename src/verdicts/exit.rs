@@ -54,7 +54,7 @@ documented! {
         Unusable = 3,
         /// Not tested: a guarantee, a Redis or a limit could not be tested, or no Redis was found.
         Undecided = 4,
-        /// A mutant survived: no scenario noticed the broken manifests.
+        /// A mutant survived: no scenario noticed the broken manifests, or nothing turns a guarantee red.
         Survived = 5,
         /// A bug in redis-conformance. Please report it.
         Bug = 70,
@@ -281,12 +281,16 @@ impl Verdict {
 }
 
 impl Mutation {
+    /// Whether the unchanged manifests passed. A baseline without scenarios was left out on purpose.
+    pub(crate) fn has_green_baseline(&self) -> bool {
+        self.baseline.scenarios.is_empty() || self.baseline.exit(false).exit == Exit::Conformant
+    }
+
     /// The exit code: the baseline's own where that is not conformant, 5 where a mutant survived or was stillborn, 4 where one got no verdict.
     #[must_use]
     pub fn exit(&self) -> Ending {
-        let baseline = self.baseline.exit(false);
-        // Without scenarios it was left out on purpose.
-        if !self.baseline.scenarios.is_empty() && baseline.exit != Exit::Conformant {
+        if !self.has_green_baseline() {
+            let baseline = self.baseline.exit(false);
             return Ending::new(baseline.exit, format!("the baseline must be green first: {}", baseline.reason));
         }
         if self.interrupted {

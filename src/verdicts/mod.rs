@@ -10,6 +10,7 @@ mod findings;
 mod guarantee;
 pub mod history;
 mod limits;
+pub(crate) mod mistakes;
 mod mutation;
 mod qualifier;
 pub(crate) mod rule_ids;

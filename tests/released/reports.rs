@@ -59,6 +59,13 @@ fn the_json_report_of_mutate_still_has_every_field() {
 }
 
 #[test]
+fn mutate_still_reports_the_mistakes_in_a_team_s_system() {
+    let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("mistakes.sh"));
+    assert_eq!(output.status.code(), Some(5), "{}", String::from_utf8_lossy(&output.stderr));
+    are_as_listed(include_str!("mistakes.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+}
+
+#[test]
 fn the_junit_report_still_has_what_ci_systems_read() {
     let written = written("junit").concat();
     for row in include_str!("junit.txt").lines().filter(|row| !row.starts_with('#')) {

@@ -1,7 +1,18 @@
 //! Small typed changes to rendered objects, found by role; each says whether it found something to change.
 
-use crate::manifest::{ManifestSet, Roles, pointer, roles::Runs};
+use crate::manifest::{
+    ManifestSet, Roles, Workload, json, pointer,
+    roles::{ContainerId, Redis, Runs, Volume},
+};
 use serde_json::{Value, json};
+
+/// Settings of Redis, each with its value.
+pub(crate) type Settings = &'static [(&'static str, &'static str)];
+
+/// What a master without replicas needs.
+pub(crate) const SINGLE: Settings = &[("min-replicas-to-write", "0")];
+/// A replica would otherwise keep the file of its first sync, and load it at its next start.
+pub(crate) const NO_PERSISTENCE: Settings = &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
 
 /// The first object of the kind and name.
 pub(crate) fn object<'set>(set: &'set mut ManifestSet, kind: &str, name: &str) -> Option<&'set mut Value> {
@@ -99,13 +110,48 @@ pub(crate) fn more_options(set: &mut ManifestSet, words: &[&str]) -> bool {
     Roles::of(set).redis.first().is_some_and(|redis| set.add_options(&redis.server.id, Runs::Redis, words).is_some())
 }
 
+/// Passes settings to a Redis as its last options, which override its configuration file; `false` if there are none.
+pub(crate) fn configure(set: &mut ManifestSet, id: &ContainerId, settings: &[(&str, &str)]) -> bool {
+    !settings.is_empty() && settings.iter().all(|(name, value)| set.add_options(id, Runs::Redis, &[&format!("--{name}"), value]).is_some())
+}
+
+/// Adds an entry to a list such as `env` or `volumes`, replacing one of the same name.
+pub(crate) fn put(list: &mut Value, entry: Value) {
+    let mut entries = json::list(list, "").to_vec();
+    match entries.iter_mut().find(|known| known["name"] == entry["name"]) {
+        Some(known) => *known = entry,
+        None => entries.push(entry),
+    }
+    *list = entries.into();
+}
+
+/// Sets a variable of a container; `false` if the set does not have the container.
+pub(crate) fn set_variable(set: &mut ManifestSet, id: &ContainerId, name: &str, value: &str) -> bool {
+    let Some(container) = set.field_mut(id, &id.pointer) else { return false };
+    put(&mut container["env"], json!({ "name": name, "value": value }));
+    true
+}
+
+/// The volume under the data of this Redis becomes an emptyDir; `false` if nothing is mounted there.
+pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
+    if matches!(redis.data.volume, Volume::Container | Volume::Unknown { .. }) {
+        return false;
+    }
+    let Some(object) = set.objects.iter_mut().find(|object| object.key() == redis.server.id.workload) else { return false };
+    let name = json::text(&object.json, &format!("{}/name", redis.data.mount)).to_owned();
+    if let Some(Value::Array(templates)) = object.json.pointer_mut("/spec/volumeClaimTemplates") {
+        templates.retain(|template| template["metadata"]["name"] != name);
+    }
+    let pod = Workload::of(object).map(|workload| workload.pod_spec());
+    let Some(pod) = pod.and_then(|pod| object.json.pointer_mut(&pod)) else { return false };
+    if !matches!(redis.data.volume, Volume::EmptyDir { .. }) {
+        put(&mut pod["volumes"], json!({ "name": name, "emptyDir": {} }));
+    }
+    true
+}
+
 /// Redis keeps its data in an emptyDir instead of a claim.
 pub(crate) fn claim_becomes_empty_dir(set: &mut ManifestSet) -> bool {
-    let Some(Value::Array(volumes)) = redis_workload(set).and_then(|workload| workload.pointer_mut("/spec/template/spec/volumes")) else {
-        return false;
-    };
-    let Some(Value::Object(volume)) = volumes.iter_mut().find(|volume| volume.get("persistentVolumeClaim").is_some()) else { return false };
-    volume.shift_remove("persistentVolumeClaim");
-    volume.insert("emptyDir".into(), json!({}));
-    true
+    let has_claim = |redis: &&Redis| matches!(redis.data.volume, Volume::Claim { .. });
+    Roles::of(set).redis.first().filter(has_claim).is_some_and(|redis| data_on_empty_dir(set, redis))
 }

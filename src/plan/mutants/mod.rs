@@ -1,9 +1,13 @@
-//! What a mutant is: one change to a manifest set under which a named guarantee must fail. It holds those of the generic features.
+//! What a mutant is: one change to a manifest set under which a named guarantee must fail. It holds those of the generic features, and the general mistakes for any system.
 //!
 //! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set still becomes ready and acknowledges writes.
 
 pub(crate) mod change;
 pub(crate) mod generic;
+pub(crate) mod mistakes;
+mod quorum;
+#[cfg(test)]
+mod tests;
 
 use crate::manifest::ManifestSet;
 use std::fmt;

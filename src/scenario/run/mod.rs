@@ -5,6 +5,7 @@
 mod answer;
 mod blocking;
 mod keeping;
+mod mistakes;
 mod side_checks;
 mod trial;
 
@@ -25,6 +26,7 @@ use crate::{
 use cucumber::{World as _, gherkin::StepType, step::Collection};
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
+pub(crate) use mistakes::Challenge;
 pub(crate) use side_checks::mark_untried;
 use std::{
     any::Any,

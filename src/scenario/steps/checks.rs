@@ -21,6 +21,10 @@ async fn the_object_has(world: &mut World, name: String, expected: String, point
         return Err(Failure::broken(format!("{pointer:?} is no JSON pointer; write it like \"/spec/replicas\"")));
     }
     let set = world.stage.written()?;
+    // Without a mutant, the name is more likely mistyped.
+    if world.mutated() && !set.objects.iter().any(|object| object.is_called(&name)) {
+        return Err(Failure::violated(format!("the manifests have no object {name}")));
+    }
     let object = names::only("object", &name, &set.objects.iter().collect::<Vec<_>>())?;
     let seen = match object.at(&pointer) {
         Some(found) if *found == expected.as_str() || serde_json::from_str::<Value>(&expected).is_ok_and(|value| value == *found) => {

@@ -31,9 +31,9 @@ impl World {
         Ok(())
     }
 
-    /// Makes a warning of the failure of a recommended step. Under a mutant it stays a failure, which kills the mutant.
+    /// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a failure, which kills the mutant.
     pub(crate) fn warn_if_recommended(&mut self, failure: Failure) -> Step {
-        if !self.recommendations.active || self.stage.case.mutant.is_some() {
+        if !self.recommendations.active || self.stage.case.mutant.is_some_and(|mutant| !mutant.is_general()) {
             return Err(failure);
         }
         if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {

@@ -8,6 +8,7 @@ mod hints;
 mod invariance;
 mod inventory;
 mod layers;
+mod mistakes;
 mod own_features;
 mod unknown;
 mod uses;

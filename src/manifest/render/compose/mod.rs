@@ -432,6 +432,11 @@ impl Object {
         self.places.get(OPEN_PORT).cloned()
     }
 
+    /// Publishes that port in this set only; `false` if it is published already.
+    pub(crate) fn publish_port(&mut self) -> bool {
+        self.open_port().is_none() && self.places.insert(OPEN_PORT.to_owned(), self.place.clone()).is_none()
+    }
+
     /// The edits that give a service of a Compose file a volume at this path: its misplaced one, or a new named one.
     pub(crate) fn named_volume(&self, path: &str) -> Option<Vec<Edit>> {
         if self.misplaced_volume().is_some() {

@@ -12,6 +12,9 @@ use cucumber::then;
 #[then("no object exposes Redis outside the cluster")]
 async fn no_object_exposes_redis(world: &mut World) -> Step {
     let (set, roles, object) = (world.stage.set()?, world.stage.roles()?, world.stage.redis_object()?);
+    if let Some(place) = object.open_port() {
+        return Err(Failure::violated_at(place, format!("{} publishes its port to other machines", object.subject())));
+    }
     let workload = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{} has no pod template", object.key())))?;
     // A container beside Redis may be a proxy for it, so any Service of the pod counts unless it leads only to an exporter.
     let metrics = || roles.exporters.iter().flat_map(|exporter| &exporter.services);

@@ -5,7 +5,8 @@ pub(in crate::scenario::steps) mod confirm;
 pub(crate) mod edit;
 
 use crate::{
-    manifest::{ManifestSet, Roles, json, roles::Volume},
+    manifest::{ManifestSet, Roles, json},
+    plan::mutants::change::{self, NO_PERSISTENCE, SINGLE},
     plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, Step,
@@ -41,15 +42,12 @@ const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
     ("appendfsync-always", "sets appendonly yes and appendfsync always", |set, _| configure(set, APPENDFSYNC_ALWAYS)),
 ];
 
-const SINGLE: &[(&str, &str)] = &[("min-replicas-to-write", "0")];
-/// A replica would otherwise keep the file of its first sync, and load it at its next start.
-const NO_PERSISTENCE: &[(&str, &str)] = &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
 const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
 
 /// Passes settings to Redis as its last options, which override its configuration file.
 pub(in crate::scenario::steps) fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
     let id = Redis::in_set(set, None)?.role.server.id;
-    settings.iter().try_for_each(|(name, value)| edit::add_options(set, &id, edit::Program::Redis, &[&format!("--{name}"), value]))
+    edit::found(settings.is_empty() || change::configure(set, &id, settings), &id)
 }
 
 fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
@@ -77,18 +75,7 @@ fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut V
 /// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none, one is mounted.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    let (id, data) = (&redis.role.server.id, &redis.role.data);
-    if matches!(data.volume, Volume::Container | Volume::Unknown { .. }) {
-        return mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} }));
-    }
-    let name = edit::field(set, id, &data.mount)?["name"].clone();
-    if let Some(templates) = edit::field(set, id, "/spec")?.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut) {
-        templates.retain(|template| template["metadata"]["name"] != name);
-    }
-    if !matches!(data.volume, Volume::EmptyDir { .. }) {
-        edit::put(&mut pod_spec(set, &redis)?["volumes"], json!({ "name": name, "emptyDir": {} }));
-    }
-    Ok(())
+    if change::data_on_empty_dir(set, &redis.role) { Ok(()) } else { mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} })) }
 }
 
 fn name_class(set: &mut ManifestSet, class: &str) -> Step {
@@ -166,6 +153,7 @@ impl Stage {
 mod tests {
     use super::*;
     use crate::systems::BUILT_INS;
+    use crate::manifest::roles::Volume;
 
     /// Redis with a claim for backups before the one for its data.
     const TWO_CLAIMS: &str = "apiVersion: v1

@@ -1,0 +1,262 @@
+//! The general mistakes: mutants for any manifests, found by role. They name no guarantee, so every guarantee of a system is asked.
+
+use super::{
+    Change, Killer, Mutant,
+    change::{NO_PERSISTENCE, SINGLE, Settings, configure, data_on_empty_dir, set_variable},
+    quorum::raise_quorum,
+};
+use crate::{
+    base::redact::names::{Kind, holds},
+    manifest::{
+        Index, ManifestSet, Object, ObjectKey, Roles, Workload, json,
+        roles::{ContainerId, Password, Redis, Volume},
+    },
+};
+use serde_json::json;
+
+/// One mistake that a team can make with any Redis.
+pub(crate) struct Mistake {
+    pub(crate) mutant: Mutant,
+    /// Why it does not apply, if its change finds nothing to change.
+    pub(crate) absent: &'static str,
+    /// What it sets for one Redis of the unchanged manifests. The running Redis is asked for these, so none may be a secret.
+    pub(crate) settings: fn(&Roles, &Redis) -> Settings,
+    /// Why this Redis behaves as before, although the change is made.
+    pub(crate) harmless: fn(&Redis) -> Option<&'static str>,
+    /// It lets other workloads or machines reach Redis.
+    pub(crate) exposes_redis: bool,
+}
+
+impl Mistake {
+    const fn new(name: &'static str, what: &'static str, absent: &'static str, change: fn(&mut ManifestSet) -> bool) -> Self {
+        let mutant = Mutant { name, guarantee: "", what, change: Change::Objects(change), killer: Killer { step: "", message: "" } };
+        Self { mutant, absent, settings: |_, _| &[], harmless: |_| None, exposes_redis: false }
+    }
+
+    /// The set with this mistake; `None` if it does not apply.
+    pub(crate) fn made_in(&self, set: &ManifestSet) -> Option<ManifestSet> {
+        let Change::Objects(change) = self.mutant.change else { return None };
+        let mut changed = set.clone();
+        change(&mut changed).then_some(changed)
+    }
+}
+
+impl Mutant {
+    /// Whether it is one of [`MISTAKES`].
+    pub(crate) fn is_general(&self) -> bool {
+        self.guarantee.is_empty()
+    }
+}
+
+/// All of them.
+pub(crate) const MISTAKES: &[Mistake] = &[
+    Mistake {
+        harmless: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
+        ..Mistake::new("claim-gone", "the data is on a volume that goes with the pod", "no volume keeps the data of Redis", remove_claims)
+    },
+    Mistake {
+        settings: without_persistence,
+        ..Mistake::new("persistence-off", "no snapshots and no append-only file", "persistence is off already", |set| {
+            configure_each(set, without_persistence)
+        })
+    },
+    Mistake {
+        settings: other_eviction_policy,
+        harmless: |redis| (redis.maxmemory() == Some(None)).then_some("without maxmemory Redis evicts nothing"),
+        ..Mistake::new(
+            "other-eviction-policy",
+            "allkeys-lru for noeviction, or noeviction for any other",
+            "no container runs Redis",
+            |set| configure_each(set, other_eviction_policy),
+        )
+    },
+    Mistake::new("one-replica", "only one Redis pod is left", "Redis has no further pods to remove", keep_one_pod),
+    Mistake::new("wrong-quorum", "the quorum is above the number of Sentinels", "the manifests show no Sentinel's quorum", raise_quorum),
+    Mistake {
+        settings: without_failover,
+        ..Mistake::new("no-failover", "no replica may become master", "there is no automatic failover", |set| {
+            configure_each(set, without_failover)
+        })
+    },
+    Mistake::new("no-disruption-budget", "the PodDisruptionBudget is deleted", "no PodDisruptionBudget selects Redis", |set| {
+        delete(set, |redis| &redis.budgets)
+    }),
+    Mistake {
+        exposes_redis: true,
+        ..Mistake::new("no-password", "Redis asks for no password", "Redis has no requirepass that an option can remove", remove_passwords)
+    },
+    Mistake {
+        exposes_redis: true,
+        ..Mistake::new("no-network-policy", "the NetworkPolicy is deleted", "no NetworkPolicy selects Redis", |set| {
+            delete(set, |redis| &redis.policies)
+        })
+    },
+    Mistake {
+        exposes_redis: true,
+        ..Mistake::new("open-port", "the port of Redis is open to other machines", "Redis has no closed port to open", open_ports)
+    },
+];
+
+fn configure_each(set: &mut ManifestSet, settings: fn(&Roles, &Redis) -> Settings) -> bool {
+    let (roles, mut changed) = (Roles::of(set), false);
+    for redis in &roles.redis {
+        changed |= configure(set, &redis.server.id, settings(&roles, redis));
+    }
+    changed
+}
+
+fn may_persist(redis: &Redis) -> bool {
+    let config = &redis.server.config;
+    let is_unknown = redis.unknown_settings().iter().any(|(name, _)| ["appendonly", "save"].contains(name));
+    is_unknown || config.is_on("appendonly", false) || !config.saves().is_empty()
+}
+
+fn without_persistence(_: &Roles, redis: &Redis) -> Settings {
+    if may_persist(redis) { NO_PERSISTENCE } else { &[] }
+}
+
+fn other_eviction_policy(_: &Roles, redis: &Redis) -> Settings {
+    let evicts = redis.server.config.value("maxmemory-policy").is_some_and(|policy| !policy.eq_ignore_ascii_case("noeviction"));
+    if evicts { &[("maxmemory-policy", "noeviction")] } else { &[("maxmemory-policy", "allkeys-lru")] }
+}
+
+fn without_failover(roles: &Roles, redis: &Redis) -> Settings {
+    let nodes: u64 = roles.redis.iter().filter(|node| node.is_cluster()).map(|node| node.server.replicas.unwrap_or(1)).sum();
+    // The first three nodes of a Cluster are masters.
+    if redis.is_cluster() && nodes > 3 {
+        return &[("cluster-replica-no-failover", "yes")];
+    }
+    if redis.replicates && !roles.sentinels.is_empty() { &[("replica-priority", "0")] } else { &[] }
+}
+
+/// Deletes the objects that select the pods of a Redis.
+fn delete(set: &mut ManifestSet, selecting: fn(&Redis) -> &Vec<ObjectKey>) -> bool {
+    let roles = Roles::of(set);
+    let keys: Vec<&ObjectKey> = roles.redis.iter().flat_map(selecting).collect();
+    set.objects.retain(|object| !keys.contains(&&object.key()));
+    !keys.is_empty()
+}
+
+fn remove_claims(set: &mut ManifestSet) -> bool {
+    let mut changed = false;
+    for redis in Roles::of(set).redis.iter().filter(|redis| redis.data.volume.outlives_the_pod()) {
+        changed |= data_on_empty_dir(set, redis);
+        if let Volume::Claim { object: Some(claim), .. } = &redis.data.volume
+            && !set.workloads().any(|workload| mounts(&workload, claim))
+        {
+            set.objects.retain(|object| object.key() != *claim);
+        }
+    }
+    changed
+}
+
+fn mounts(workload: &Workload<'_>, claim: &ObjectKey) -> bool {
+    let volumes = json::list(&workload.object.json, &format!("{}/volumes", workload.pod_spec()));
+    workload.object.namespace() == claim.namespace
+        && volumes.iter().any(|volume| volume["persistentVolumeClaim"]["claimName"] == *claim.name)
+}
+
+/// Scales each Redis to one pod, and deletes the workloads that only hold replicas of another.
+fn keep_one_pod(set: &mut ManifestSet) -> bool {
+    let (roles, mut changed) = (Roles::of(set), false);
+    for server in roles.redis.iter().map(|redis| &redis.server) {
+        let is_its_master =
+            |other: &Redis| !other.replicates && other.server.id.workload != server.id.workload && server.names_as_master(&other.server);
+        if roles.redis.iter().any(is_its_master) {
+            set.objects.retain(|object| object.key() != server.id.workload);
+            changed = true;
+        } else if server.replicas > Some(1)
+            && let Some(replicas) = set.field_mut(&server.id, "/spec/replicas")
+        {
+            *replicas = json!(1);
+            changed = true;
+        }
+    }
+    // A master that waits for replicas would only refuse to start.
+    for redis in roles.redis.iter().filter(|redis| changed && redis.server.config.setting("min-replicas-to-write").is_some()) {
+        configure(set, &redis.server.id, SINGLE);
+    }
+    changed
+}
+
+fn remove_passwords(set: &mut ManifestSet) -> bool {
+    const NO_PASSWORD: Settings = &[("requirepass", ""), ("masterauth", ""), ("protected-mode", "no")];
+    let roles = Roles::of(set);
+    let mut passwords = Vec::new();
+    for redis in roles.redis.iter().filter(|redis| !has_acl_for_default_user(redis)) {
+        let Some(password) = &redis.password else { continue };
+        configure(set, &redis.server.id, NO_PASSWORD);
+        passwords.push(password);
+    }
+    let with_password = |roles: &Roles| roles.redis.iter().filter(|redis| redis.password.is_some()).count();
+    if with_password(&Roles::of(set)) == with_password(&roles) {
+        return false;
+    }
+    // A Redis without a password refuses clients that send one, and that is not the mistake.
+    for id in roles.clients.iter().map(|client| &client.id).chain(roles.exporters.iter().map(|exporter| &exporter.id)) {
+        for password in &passwords {
+            forget_password(set, id, password);
+        }
+    }
+    true
+}
+
+/// An ACL for the default user overrides `requirepass`.
+fn has_acl_for_default_user(redis: &Redis) -> bool {
+    let config = &redis.server.config;
+    let has_line = config.settings("user").iter().any(|line| line.values.first().is_some_and(|user| user == "default"));
+    has_line || config.setting("aclfile").is_some()
+}
+
+/// Takes the password out of the variables of a container, also out of URLs.
+fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password) {
+    let workload = set.get(&id.workload).and_then(Workload::of);
+    let container = workload.and_then(|workload| workload.containers().find(|container| container.pointer == id.pointer));
+    let variables = container.map(|container| Index::of(set).environment(&container)).unwrap_or_default();
+    let in_url = password.value.as_ref().map(|password| format!(":{password}@"));
+    for variable in variables {
+        let has_same_source = variable.source.is_some() && variable.source == password.source;
+        let has_same_value = variable.value.is_some() && variable.value == password.value;
+        // A short password may equal a host name.
+        if has_same_source || has_same_value && holds(&variable.name, &[Kind::Password, Kind::Auth]) {
+            set_variable(set, id, &variable.name, "");
+        } else if let Some((url, in_url)) = variable.value.as_ref().zip(in_url.as_ref())
+            && url.contains(in_url)
+        {
+            set_variable(set, id, &variable.name, &url.replace(in_url, "@").replace("//@", "//"));
+        }
+    }
+}
+
+fn open_ports(set: &mut ManifestSet) -> bool {
+    let mut changed = false;
+    for (index, redis) in Roles::of(set).redis.iter().enumerate() {
+        let Some(workload) = set.objects.iter_mut().find(|object| object.key() == redis.server.id.workload) else { continue };
+        changed |= if workload.is_of_compose() { workload.publish_port() } else { add_node_port(set, redis, index) };
+    }
+    changed
+}
+
+/// Makes its Service a `NodePort`, or adds one if it has only headless ones.
+fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
+    let (services, key) = (&redis.server.services, &redis.server.id.workload);
+    let is_open = |service: &Object| matches!(service.str_at("/spec/type"), Some("NodePort" | "LoadBalancer"));
+    if services.iter().filter_map(|service| set.get(&service.key)).any(is_open) {
+        return false;
+    }
+    let has_cluster_ip = |object: &&mut Object| services.iter().any(|service| !service.headless && service.key == object.key());
+    if let Some(service) = set.objects.iter_mut().find(has_cluster_ip) {
+        service.json["spec"]["type"] = json!("NodePort");
+        return true;
+    }
+    let labels = set.get(key).and_then(Workload::of).map(|workload| workload.labels().clone()).unwrap_or_default();
+    if labels.is_empty() {
+        return false;
+    }
+    set.add(json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": { "name": format!("redis-conformance-open-{index}"), "namespace": key.namespace },
+        "spec": { "type": "NodePort", "selector": labels, "ports": [{ "port": redis.server.entrance().0 }] },
+    }));
+    true
+}

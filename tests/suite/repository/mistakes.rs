@@ -1,0 +1,96 @@
+//! `mutate` on a team's own system: the shop of the manual.
+
+use super::Repository;
+use rstest::rstest;
+use serde_json::Value;
+
+const PAGE: &str = include_str!("../../../docs/writing-features.md");
+const CANNOT_FAIL: &str = "features/pods.feature";
+
+/// These files as the page has them.
+fn files(names: &[&'static str]) -> Vec<(&'static str, &'static str)> {
+    let text = |name| PAGE.split_once(&format!(" file={name}\n")).and_then(|(_, rest)| rest.split("```").next()).expect("a block");
+    names.iter().map(|name| (*name, text(name))).collect()
+}
+
+/// The shop before its manifests are fixed.
+fn red_shop() -> Repository {
+    Repository::of(&files(&["k8s/redis.yaml", "redis-conformance.yaml", "features/baskets.feature"]))
+}
+
+fn shop() -> Repository {
+    let shop = red_shop();
+    shop.shell(PAGE.lines().find_map(|line| line.strip_prefix("$ ").filter(|line| line.starts_with("sed "))).expect("the fix")).passes();
+    shop
+}
+
+/// Two fields of each entry of a list.
+fn pairs(list: &Value, key: &str, value: &str) -> Vec<String> {
+    list.as_array().expect("a list").iter().map(|entry| format!("{} {}", entry[key], entry[value]).replace('"', "")).collect()
+}
+
+#[test]
+fn a_guarantee_that_cannot_fail_and_the_unnoticed_mistakes_are_named() {
+    let shop = shop();
+    shop.write(&files(&[CANNOT_FAIL]));
+    let answer = shop.run("mutate shop --format json");
+    answer.is(5, &["nothing turns SHOP-3 red; no guarantee notices claim-gone, open-port", "persistence-off: Redis is killed"]);
+    let report = answer.json();
+    assert_eq!(pairs(&report["guarantees"], "id", "proof"), ["SHOP-1 turns-red", "SHOP-2 turns-red", "SHOP-3 never-red"]);
+    let mut fates = pairs(&report["mistakes"], "mutant", "fate");
+    fates.retain(|fate| !fate.ends_with("not-applicable"));
+    assert_eq!(fates, ["claim-gone survived", "persistence-off killed", "other-eviction-policy killed", "open-port survived"]);
+}
+
+#[rstest]
+#[case("--guarantee SHOP-2", 0, "every selected guarantee turns red")]
+#[case("--mutant persistence-off", 0, "turns SHOP-1 red")]
+#[case("--mutant persistence-off --guarantee SHOP-2", 5, "nothing turns SHOP-2 red")]
+#[case("--mutant wrong-quorum --baseline skip", 4, "does not apply")]
+#[case("--mutant open-prt", 2, "did you mean open-port?")]
+fn a_narrowed_run_judges_what_it_names(#[case] flags: &str, #[case] exit: i32, #[case] words: &str) {
+    shop().run(&format!("mutate shop {flags}")).is(exit, &[words]);
+}
+
+#[test]
+fn a_red_system_gets_no_mistake() {
+    let answer = red_shop().run("mutate shop");
+    answer.is(1, &["No mistake was tried", "redis-conformance verify shop", "the baseline must be green first"]);
+    assert!(!answer.output.contains("under mutants"), "{}", answer.output);
+}
+
+#[test]
+fn a_built_in_system_takes_no_general_mistake() {
+    shop().run("mutate mcp --mutant open-port").is(2, &["a system of the config file"]);
+}
+
+/// A failed recommendation is a warning with and without the mistake. A deleted object is noticed by a check of its fields.
+#[test]
+fn a_warning_is_not_red_and_a_deleted_object_is() {
+    let feature = r#"Feature: Claims
+  @SHOP-4
+  Rule: The claim is large
+    Scenario: its size
+      Given the manifests
+      And the rest is only recommended
+      Then the object "PersistentVolumeClaim/baskets" has "9Gi" at "/spec/resources/requests/storage"
+  @SHOP-5
+  Rule: There is a claim
+    Scenario: its size
+      Given the manifests
+      Then the object "PersistentVolumeClaim/baskets" has "1Gi" at "/spec/resources/requests/storage"
+"#;
+    let shop = shop();
+    shop.write(&[("features/baskets.feature", feature)]);
+    shop.run("mutate shop").is(5, &["nothing turns SHOP-4 red", "turns SHOP-5 red"]);
+}
+
+#[test]
+fn a_published_port_of_compose_is_noticed_and_ignored_options_are_not_counted() {
+    let compose = "services:\n  redis:\n    image: redis:7-alpine\n    entrypoint: [sh, -c, '[ -e /never ] && exec redis-server; exec $$(echo redis_server | tr _ -) --maxmemory 50mb']\n";
+    let feature = "Feature: Ports\n@SHOP-6\nRule: It is closed\nScenario: ports\nGiven the manifests\nThen no object exposes Redis outside the cluster\n";
+    let config = "systems: {shop: {features: a.feature, manifests: compose.yaml}}\n";
+    let shop = Repository::of(&[("compose.yaml", compose), ("a.feature", feature), ("redis-conformance.yaml", config)]);
+    shop.run("mutate shop --mutant open-port --mutant other-eviction-policy")
+        .is(0, &["turns SHOP-6 red", "ignores or overrides the options"]);
+}
