@@ -51,7 +51,7 @@ fn pages() -> Vec<(String, String)> {
     runs()
         .into_iter()
         .map(|(name, run)| (name, (html.render)(&run, &Style::PLAIN)))
-        .chain([("document".into(), page_with_a_document())])
+        .chain([("document".into(), page_with_a_document()), ("markup".into(), hostile_page())])
         .collect()
 }
 

@@ -114,7 +114,8 @@ impl<'a> Card<'a> {
             Severity::Untested => Mark::NotTested,
             Severity::Warning => Mark::Warning,
         };
-        let mut details = Vec::from_iter(reported.excerpt.iter().map(|line| ("source", line.trim().to_owned())));
+        let lines = [&reported].into_iter().chain(&fault.also).filter_map(|one| one.excerpt.as_ref());
+        let mut details = Vec::from_iter(lines.map(|line| ("source", line.trim().to_owned())));
         details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
         details.extend(fault.other_locations().into_iter().map(|location| ("also", location)));
         // The warning of a step has the id of its guarantee, and its scenario as the subject.

@@ -93,7 +93,7 @@ pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
             (fact("Revision", &revisions(extras.origins)))
             (fact("Target", &html! { (run.target) }))
             (fact("Started", &html! { (run.started.get(..16).unwrap_or_default().replace('T', " ")) " UTC" }))
-            @if !run.limited_by.is_empty() { (fact("Scope", &html! { a href="#command" { "a selection" } })) }
+            @if !run.limited_by.is_empty() { (fact("Scope", &html! { a href="#command" { "selected tests only" } })) }
         }
         (bar(page))
     };

@@ -13,6 +13,8 @@ use std::{ops::RangeInclusive, time::Duration};
 const NARROWEST: f64 = 314.0;
 /// The widest that a letter is on average, in points.
 const LETTER: f64 = 7.0;
+/// The same in bold type, which the text of a fault has. A text that must be cut is cut for that.
+const BOLD_LETTER: f64 = 8.0;
 /// Between a line and the text beside it.
 pub(super) const BESIDE: f64 = 7.0;
 /// So many steps of the axis at most, for their texts to fit.
@@ -174,8 +176,8 @@ impl Label {
         let ends = width(text) > right && left > right;
         let room = if ends { left } else { right };
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of letters")]
-        let letters = (room / LETTER).max(1.0) as usize;
-        Self { at, ends, text: Style::cut(text, letters) }
+        let letters = (room / BOLD_LETTER).max(1.0) as usize;
+        Self { at, ends, text: if width(text) > room { Style::cut(text, letters) } else { text.to_owned() } }
     }
 
     /// The points that it takes on the narrowest screen.
@@ -249,7 +251,10 @@ fn fates(writes: &Writes, scale: Scale) -> Vec<Fate> {
 }
 
 fn lane(server: &Server, scale: Scale) -> Lane {
-    Lane { name: server.name.clone(), stood: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect() }
+    // Pods differ at the ends of their names, so a long name loses its start.
+    let reversed = |text: &str| text.chars().rev().collect::<String>();
+    let name = reversed(&Label::at(0.0, &reversed(&server.name)).text);
+    Lane { name, stood: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect() }
 }
 
 /// Whole steps from the first fault on, in both directions.
