@@ -196,7 +196,7 @@ fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
                         " " span.tags { @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " } @for link in &problems { (link) " " } }
                     }
                 }
-                " " span.outage { (row.down.as_deref().unwrap_or_default()) @if let Some(history) = history { (svg::sparkline(&Picture::of(history))) } }
+                " " span.outage { (row.down.as_deref().unwrap_or_default()) @if let Some(history) = history.filter(|_| row.down.is_some()) { (svg::sparkline(&Picture::of(history))) } }
                 " " span.word { (row.mark.word()) }
             }
             div.body id=(row.anchor) {
