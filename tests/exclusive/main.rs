@@ -15,6 +15,7 @@ mod registry;
 #[path = "../support/report.rs"]
 mod report;
 mod trees;
+mod two_ways;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,0 +1,73 @@
+//! Two ways to the same answer: an error that `verify PATH` observes under a mutant of `aikernel` is named by `verify aikernel` too.
+
+use crate::{alone, documents::run};
+use redis_conformance::{
+    manifest::{ManifestSet, Roles},
+    mutants::{self, Change, Mutant},
+};
+use serde_json::Value;
+use std::{collections::BTreeSet, env, fs, path::Path};
+
+/// The example manifests, then the overlays that some mutants change.
+const SETS: [&str; 5] = [".", "overlays/five", "overlays/single", "overlays/catalog-api", "overlays/tls"];
+
+/// The mutants that `MUTANTS=a,b` names, or else all.
+fn selected() -> Vec<&'static Mutant> {
+    let all: Vec<&Mutant> = mutants::all().filter(|mutant| mutant.guarantee.starts_with("HA-")).collect();
+    let Ok(names) = env::var("MUTANTS") else { return all };
+    let find = |name: &str| *all.iter().find(|mutant| mutant.name == name).unwrap_or_else(|| panic!("aikernel has no mutant {name}"));
+    names.split(',').map(find).collect()
+}
+
+/// The manifests under the mutant; `None` if it changes nothing that `verify PATH` runs, such as a runbook or an alert.
+fn mutated(mutant: &Mutant, sets: &[ManifestSet]) -> Option<ManifestSet> {
+    let Change::Objects(change) = mutant.change else { return None };
+    let needed = |set: &ManifestSet| set.relevant(&Roles::of(set)).set;
+    for set in sets {
+        let mut changed = set.clone();
+        if change(&mut changed) {
+            return (!needed(set).differences(&needed(&changed)).is_empty()).then_some(changed);
+        }
+    }
+    panic!("{} finds nothing to change", mutant.name);
+}
+
+/// The ids of the findings of a run that `wanted` takes.
+fn findings(arguments: &[&str], wanted: fn(&Value) -> bool) -> BTreeSet<String> {
+    let (code, report) = run(arguments);
+    let all = report["findings"].as_array().expect("findings").iter();
+    let ids: BTreeSet<String> =
+        all.filter(|finding| wanted(finding)).map(|finding| finding["id"].as_str().expect("an id").into()).collect();
+    assert!(matches!(code, Some(0 | 1 | 4)) || !ids.is_empty(), "{arguments:?} has no verdict: {}", report["exit"]);
+    ids
+}
+
+#[tokio::test]
+#[ignore = "slow: runs every event under each mutant of aikernel; MUTANTS=a,b chooses some"]
+async fn verify_of_the_system_names_each_error_that_verify_of_the_path_observes() {
+    let mut sets = Vec::new();
+    for path in SETS {
+        sets.push(ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/aikernel").join(path)).await.expect("manifests"));
+    }
+    let _alone = alone();
+    let (mut compared, mut missing) = (0, Vec::new());
+    for mutant in selected() {
+        let Some(set) = mutated(mutant, &sets) else { continue };
+        let folder = tempfile::tempdir().expect("a folder");
+        let documents: Vec<String> = set.objects.iter().map(|object| format!("---\n{:#}\n", object.json)).collect();
+        fs::write(folder.path().join("all.yaml"), documents.concat()).expect("written");
+        let path = folder.path().to_str().expect("a path in UTF-8");
+        let mut errors = findings(&["verify", path], |finding| finding["severity"] == "error" && finding["basis"] == "observed");
+        println!("{}: verify PATH observes {errors:?}", mutant.name);
+        compared += errors.len();
+        // What one guarantee names, the whole system names too. So the others run only if that is not enough.
+        for narrowed in [&["--guarantee", mutant.guarantee][..], &[]] {
+            if !errors.is_empty() {
+                errors = &errors - &findings(&[&["verify", "aikernel", "--manifests", path], narrowed].concat(), |_| true);
+            }
+        }
+        missing.extend(errors.iter().map(|id| format!("{}: {id}", mutant.name)));
+    }
+    assert!(missing.is_empty(), "verify aikernel does not name {missing:#?}");
+    assert!(compared > 0, "verify PATH observed no error, so nothing was compared");
+}
