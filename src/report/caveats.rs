@@ -9,10 +9,12 @@ type Lines<'g, 'v> = Vec<(Vec<&'g Guarantee<'v>>, &'v str)>;
 /// The sections that have lines, each with its title.
 pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator<Item = (&'static str, Lines<'g, 'v>)> {
     let (mut refuted, mut servers) = (Lines::new(), BTreeMap::<&str, Vec<_>>::new());
-    let mut retried = Lines::new();
+    let (mut retried, mut not_asked) = (Lines::new(), Lines::new());
     for guarantee in guarantees {
         let scenarios = || guarantee.scenarios.iter().copied();
         retried.extend(scenarios().filter_map(|scenario| Some((vec![guarantee], scenario.retried.as_deref()?))));
+        let reasons: BTreeSet<&str> = scenarios().flat_map(ScenarioResult::not_asked).collect();
+        not_asked.extend(reasons.into_iter().map(|reason| (vec![guarantee], reason)));
         let claims: BTreeSet<&str> =
             scenarios().flat_map(|scenario| &scenario.notes).filter_map(|note| note.strip_prefix(REFUTED)).collect();
         refuted.extend(claims.into_iter().map(|claim| (vec![guarantee], claim)));
@@ -25,6 +27,7 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
     servers.remove("object-store");
     let servers = servers.into_iter().map(|(server, guarantees)| (guarantees, server)).collect();
     [
+        ("Not asked", not_asked),
         ("Retried: the first attempt gave no verdict", retried),
         ("Where the document is wrong", refuted),
         ("Tested with our example servers, not with your images", servers),
@@ -38,5 +41,6 @@ pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
     let retried = scenario.retried.iter().map(|why| format!("retried: {why}"));
     let measured = scenario.survival.as_deref().into_iter().flat_map(super::survival::details);
     let findings = verdict.findings_of(scenario);
-    retried.chain(measured).chain(findings.iter().map(ToString::to_string)).chain(scenario.notes.iter().cloned()).collect()
+    let limits = scenario.qualifier_phrases().into_iter().chain(scenario.not_asked().map(str::to_owned));
+    retried.chain(limits).chain(measured).chain(findings.iter().map(ToString::to_string)).chain(scenario.notes.iter().cloned()).collect()
 }

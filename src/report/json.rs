@@ -38,6 +38,9 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
     }
     report["counts"]["blocked"] = verdict.blocked().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
+        if let qualifiers @ [_, ..] = &guarantee.qualifiers()[..] {
+            report["guarantees"][index]["qualifiers"] = json!(qualifiers);
+        }
         if let Some(scenario) = guarantee.blocked_by() {
             report["guarantees"][index]["blocked_by"] = reason_of(scenario).into();
         }

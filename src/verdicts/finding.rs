@@ -62,6 +62,8 @@ pub(crate) enum Gap {
     Blocked,
     /// The scenario cannot run here, and those that passed are side checks.
     OnlySideChecks,
+    /// The scenario passed, and did not ask every member.
+    InPart,
 }
 
 /// Where a finding comes from.

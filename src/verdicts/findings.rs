@@ -198,13 +198,18 @@ impl Verdict {
         }
         for scenario in &self.scenarios {
             for finding in &scenario.findings {
-                // The warnings of one scenario have the same id and subject.
-                let is_same = |known: &Finding| match finding.severity {
-                    Severity::Error => (&known.id, &known.subject, &known.place) == (&finding.id, &finding.subject, &finding.place),
-                    _ => (&known.id, &known.text, &known.place) == (&finding.id, &finding.text, &finding.place),
+                // The warnings about a guarantee have the same id and subject. A rule finds one cause in many scenarios.
+                let is_about_guarantee = finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
+                let is_same = |known: &Reported| match finding.severity {
+                    Severity::Warning if is_about_guarantee => {
+                        let own = &known.finding;
+                        known.system == scenario.system && (&own.id, &own.text, &own.place) == (&finding.id, &finding.text, &finding.place)
+                    }
+                    _ => known.is(&scenario.system, finding),
                 };
-                if !all.iter().any(|known| known.system == scenario.system && is_same(&known.finding)) {
-                    all.push(Reported::new(finding.clone(), &scenario.system, finding.excerpt.clone()));
+                match all.iter_mut().find(|known| is_same(known)) {
+                    Some(known) => known.finding.merge(finding.clone()),
+                    None => all.push(Reported::new(finding.clone(), &scenario.system, finding.excerpt.clone())),
                 }
             }
         }
@@ -274,6 +279,21 @@ mod tests {
         let known = seen(Event::PodDeleted, ids[0], "after 9 s: redis-1 is not in sync");
         let findings = Verdict::of_events([known, seen(Event::NodeLost, CAUSE_UNKNOWN, symptom)]).findings();
         assert_eq!(findings.iter().map(|reported| reported.finding.id.as_str()).collect::<Vec<_>>(), ids);
+    }
+
+    #[test]
+    fn a_cause_that_several_guarantees_saw_is_reported_once() {
+        let saw = |id, severity, text: &str| ScenarioResult {
+            findings: vec![Finding { severity, ..Finding::warning("replica-cannot-log-in", "redis".into(), text.into(), None) }],
+            ..ScenarioResult::sample(id, Outcome::Passed)
+        };
+        let scenarios = vec![
+            saw("A-1", Severity::Warning, "redis-1"),
+            saw("A-2", Severity::Error, "redis-0"),
+            saw("A-3", Severity::Warning, "redis-2"),
+        ];
+        let findings = Verdict { scenarios, ..Verdict::default() }.findings();
+        assert_eq!(findings.iter().map(|reported| reported.finding.text.as_str()).collect::<Vec<_>>(), ["redis-0"]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde::Serialize;
 pub enum Standing {
     /// Every scenario held.
     Holds,
-    /// A scenario tried the guarantee itself and none failed; the target could not run at least one other.
+    /// A scenario tried the guarantee itself and none failed; the target could not run another, or a member was not asked.
     HoldsInPart,
     /// The target could run none of its scenarios, or only side checks.
     NotProven,
@@ -122,7 +122,12 @@ impl Verdict {
             let worst = standings().max().unwrap_or(Standing::Undecided);
             let some_held = standings().any(|standing| standing == Standing::Holds)
                 && !guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::OnlySideChecks));
-            guarantee.standing = if worst == Standing::NotProven && some_held { Standing::HoldsInPart } else { worst };
+            let is_in_part = match worst {
+                Standing::Holds => guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::InPart)),
+                Standing::NotProven => some_held,
+                _ => false,
+            };
+            guarantee.standing = if is_in_part { Standing::HoldsInPart } else { worst };
         }
         guarantees
     }

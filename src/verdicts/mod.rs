@@ -165,7 +165,7 @@ pub struct Verdict {
 impl Verdict {
     /// Whether every selected scenario and every fault of its event ran. Only then is a heading green.
     pub(crate) fn is_fully_tested(&self) -> bool {
-        self.scenarios.iter().all(|scenario| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }) && !scenario.is_blocked())
+        self.scenarios.iter().all(|scenario| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }) && scenario.gap.is_none())
             && self.events().all(|(_, event)| event.fate != survival::Fate::NotTried && event.details.faults_left_out.is_none())
     }
 

@@ -1,13 +1,16 @@
 //! What limits the tick of a scenario that passed: members that were not asked, and changes that the run made to the manifests.
 
-use super::{Guarantee, Outcome};
+use super::{Guarantee, Outcome, ScenarioResult, finding::Gap};
 use serde::{Deserialize, Serialize};
+
+/// A line names at most so many members or containers.
+const NAMED: usize = 3;
 
 /// One limit of a scenario that passed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Qualifier {
-    /// A step could not ask this member, such as `panel Hit rate`. The guarantee holds in part.
+    /// A step could not ask this member, such as `panel Hit rate`. The guarantee holds in part. `reason` is a whole sentence.
     NotAsked { member: String, reason: String },
     /// The run added this to the manifests, such as `password`.
     Added { what: String },
@@ -15,6 +18,29 @@ pub(crate) enum Qualifier {
     WithoutContainer { container: String },
     /// A copy of the manifests ran, in which the run had repaired a fault.
     RepairedCopy,
+}
+
+impl ScenarioResult {
+    /// Limits its tick.
+    pub(crate) fn qualify(&mut self, qualifiers: Vec<Qualifier>) {
+        self.qualifiers = qualifiers;
+        if self.not_asked().next().is_some() {
+            self.gap = Some(Gap::InPart);
+        }
+    }
+
+    /// One sentence for each member that was not asked.
+    pub(crate) fn not_asked(&self) -> impl Iterator<Item = &str> {
+        self.qualifiers.iter().filter_map(|qualifier| match qualifier {
+            Qualifier::NotAsked { reason, .. } => Some(reason.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Its qualifiers as short phrases.
+    pub(crate) fn qualifier_phrases(&self) -> Vec<String> {
+        phrases(&self.qualifiers)
+    }
 }
 
 impl Guarantee<'_> {
@@ -45,15 +71,58 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
     let plural = if containers.len() > 1 { "s" } else { "" };
     let phrases = [
         is_repaired.then(|| "on a repaired copy".to_owned()),
-        listed(&added).map(|added| format!("with the {added} that the run added")),
+        listed(&added).map(|added| format!("in a variant with the {added} that the run added")),
         listed(&containers).map(|containers| format!("without the container{plural} {containers}")),
         listed(&members).map(|members| format!("not asked: {members}")),
     ];
     phrases.into_iter().flatten().collect()
 }
 
-/// `a, b and c`.
+/// `a, b and c`, or `a, b, c and 2 more`.
 fn listed(names: &[&str]) -> Option<String> {
+    if names.len() > NAMED + 1 {
+        return Some(format!("{} and {} more", names[..NAMED].join(", "), names.len() - NAMED));
+    }
     let (last, others) = names.split_last()?;
     Some(if others.is_empty() { (*last).to_owned() } else { format!("{} and {last}", others.join(", ")) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verdicts::{Exit, Standing, Verdict};
+
+    fn passed(qualifiers: Vec<Qualifier>) -> ScenarioResult {
+        let mut scenario = ScenarioResult::sample("A-1", Outcome::Passed);
+        scenario.qualify(qualifiers);
+        scenario
+    }
+
+    #[test]
+    fn changes_of_the_manifests_keep_the_tick_and_are_named_once() {
+        let added = |what: &str| Qualifier::Added { what: what.into() };
+        let without = || Qualifier::WithoutContainer { container: "stats".into() };
+        let scenarios = vec![passed(vec![added("password"), without()]), passed(vec![added("TLS"), added("policy"), without()])];
+        let verdict = Verdict { scenarios, ..Verdict::default() };
+        let guarantee = &verdict.guarantees()[0];
+        assert_eq!(guarantee.standing, Standing::Holds);
+        assert_eq!(
+            guarantee.qualifiers(),
+            ["in a variant with the password, TLS and policy that the run added", "without the container stats"]
+        );
+    }
+
+    #[test]
+    fn a_member_that_was_not_asked_leaves_a_part_also_in_json_and_the_released_type() {
+        let scenario =
+            passed(["a", "b", "c", "d", "e"].map(|name| Qualifier::NotAsked { member: name.into(), reason: "why".into() }).into());
+        let read: ScenarioResult = serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
+        assert_eq!(read.qualifier_phrases(), ["not asked: a, b, c and 2 more"]);
+        let without_field = ScenarioResult::from_stored(ScenarioResult { qualifiers: Vec::new(), ..scenario.into_stored() });
+        for scenario in [read, without_field] {
+            let verdict = Verdict { scenarios: vec![scenario], ..Verdict::default() };
+            assert_eq!((verdict.guarantees()[0].standing, verdict.is_fully_tested()), (Standing::HoldsInPart, false));
+            assert_eq!((verdict.exit(false).exit, verdict.exit(true).exit), (Exit::Conformant, Exit::Undecided));
+        }
+    }
 }

@@ -10,7 +10,8 @@ impl ScenarioResult {
     /// Moves the gap into the findings.
     pub(crate) fn into_stored(mut self) -> Self {
         if let gap @ Some(_) = self.gap.take() {
-            let finding = Finding::not_tested(self.guarantee.clone(), self.first_line().to_owned(), self.manifests.first().cloned());
+            let text = if gap == Some(Gap::InPart) { Vec::from_iter(self.not_asked()).join("; ") } else { self.first_line().to_owned() };
+            let finding = Finding::not_tested(self.guarantee.clone(), text, self.manifests.first().cloned());
             self.findings.push(Finding { gap, ..finding });
         }
         self

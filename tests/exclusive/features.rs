@@ -11,7 +11,7 @@ use std::{
 #[ignore = "slow: runs all documents"]
 fn the_documents_give_only_the_expected_warnings() {
     let _alone = alone();
-    documents::have_two_warnings_on("local");
+    documents::have_one_warning_on("local");
 }
 
 #[test]

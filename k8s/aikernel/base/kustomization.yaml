@@ -8,6 +8,7 @@ resources:
   - disruption-budget.yaml
   - network-policy.yaml
   - monitoring/service-monitor.yaml
+  - monitoring/pod-monitor.yaml
   - monitoring/rules.yaml
 # The generated names end in a hash of the content: a change restarts the pods, one after the other.
 configMapGenerator:

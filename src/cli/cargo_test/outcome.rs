@@ -3,7 +3,7 @@
 use crate::{
     report::{Format, Run, Style},
     scenario::protocol::TestOutcome,
-    verdicts::{Exit, Outcome},
+    verdicts::{Exit, Outcome, ScenarioResult},
 };
 use std::collections::BTreeSet;
 
@@ -26,9 +26,15 @@ impl TestOutcome {
             let limits = Vec::from_iter(limits.collect::<BTreeSet<_>>()).join("; ");
             return Self::Incomplete { reason: format!("{untested} of {} scenarios not tested: {limits}", verdict.scenarios.len()) };
         }
+        let not_asked: BTreeSet<&str> = verdict.scenarios.iter().flat_map(ScenarioResult::not_asked).collect();
+        if !not_asked.is_empty() {
+            return Self::Incomplete { reason: format!("holds in part: {}", Vec::from_iter(not_asked).join("; ").replace('\n', " ")) };
+        }
+        let qualifiers =
+            verdict.guarantees().into_iter().flat_map(|guarantee| guarantee.qualifiers()).map(|phrase| format!("holds {phrase}"));
         let tolerated = verdict.events().any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
         let warnings = verdict.findings().into_iter().map(|reported| format!("{}: {}", reported.finding.label(), reported.finding.text));
         let retries = verdict.scenarios.iter().flat_map(|scenario| &scenario.retried).map(|reason| format!("ran twice: {reason}"));
-        Self::Passed { notes: tolerated.then_some(ending.reason).into_iter().chain(warnings).chain(retries).collect() }
+        Self::Passed { notes: tolerated.then_some(ending.reason).into_iter().chain(qualifiers).chain(warnings).chain(retries).collect() }
     }
 }

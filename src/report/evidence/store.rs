@@ -196,6 +196,11 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     for told in causes.chain(result.findings.iter_mut().flat_map(texts_of)).chain(&mut result.notes).chain(&mut result.retried) {
         *told = clean(told);
     }
+    for qualifier in &mut result.qualifiers {
+        if let crate::verdicts::Qualifier::NotAsked { member, reason } = qualifier {
+            (*member, *reason) = (clean(member), clean(reason));
+        }
+    }
     let places: Vec<_> = result.findings().into_iter().filter_map(|finding| finding.place).collect();
     if let Some(survival) = &mut result.survival {
         let causes = survival.causes.iter_mut().map(|cause| &mut cause.text);

@@ -31,11 +31,11 @@ impl Message {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TestOutcome {
-    /// `notes` are what "ok" would hide: warnings, tolerated losses and second attempts.
+    /// `notes` are what "ok" would hide: changes of the manifests, warnings, tolerated losses and second attempts.
     Passed {
         notes: Vec<String>,
     },
-    /// Nothing failed, but the target could not run every scenario.
+    /// Nothing failed, but the target could not run every scenario, or a member was not asked.
     Incomplete {
         reason: String,
     },

@@ -7,6 +7,7 @@ mod blocking;
 mod keeping;
 mod mistakes;
 mod side_checks;
+mod tick;
 mod trial;
 
 pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
@@ -18,7 +19,7 @@ use crate::{
     },
     scenario::{
         case::order,
-        steps::{Circumstance, Failure, World, fix_of_step, nearest, within_scenario},
+        steps::{Circumstance, Failure, Step, World, fix_of_step, nearest, within_scenario},
     },
     survival::traffic::Progress,
     verdicts::{Outcome, ScenarioResult, StepResult, finding::Finding},
@@ -36,6 +37,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use tick::Tick;
 use tokio::sync::{mpsc::UnboundedSender, watch};
 use tokio_util::sync::CancellationToken;
 pub use trial::{NOTHING_TO_CHANGE, Trial};
@@ -161,7 +163,16 @@ impl Runner {
             }
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
-        let (outcome, begun, failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let (mut outcome, begun, mut failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let mut tick = Tick::default();
+        if outcome == Outcome::Passed {
+            match self.tick(index, case, &mut world).await {
+                Ok(earned) => tick = earned,
+                Err(why) => {
+                    (outcome, failure) = (why.clone().at(begun.first().map(|step| step.text.clone()).unwrap_or_default()), Some(why))
+                }
+            }
+        }
         let (outcome, failure) = world.discard_if_limited().await.map_or((outcome, failure), |limit| (limit.at(String::new()), None));
         let is_due_to = |circumstance| failure.as_ref().is_some_and(|failure| failure.is_due_to(circumstance));
         let old_do_not_run = is_due_to(Circumstance::OldManifestsDoNotRun);
@@ -194,8 +205,8 @@ impl Runner {
             if failure.is_blocked() {
                 result.block();
             }
-        } else if let Some(crash) = world.bypassed_crash().filter(|_| result.outcome == Outcome::Passed) {
-            (result.manifests, result.cause) = (crash.places, Some(crash.cause));
+        } else if result.outcome == Outcome::Passed {
+            tick.add_to(&mut result);
         }
         blocking::mark(std::slice::from_ref(case), std::slice::from_mut(&mut result));
         result.evidence = Some(evidence.folder().to_path_buf());
@@ -263,6 +274,7 @@ impl Runner {
             self.store.redactor().learn_from_output(text.as_bytes());
             self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
             world.evidence().timeline("step", serde_json::json!({ "text": text }));
+            world.step = begun.len();
             let (start, clients) = (Instant::now(), world.clients());
             let ended = tokio::select! {
                 ended = AssertUnwindSafe(watched(self.waits_of(index), function(world, context))).catch_unwind() => ended,
@@ -285,9 +297,14 @@ impl Runner {
                 }
             }
         }
-        match world.grounds.unmet.first() {
-            Some(premise) => (Outcome::Skipped { reason: premise.reason() }, begun, None),
-            None => (Outcome::Passed, begun, None),
+        (Outcome::Passed, begun, None)
+    }
+
+    async fn tick(&self, index: usize, case: &Case, world: &mut World) -> Step<Tick> {
+        tokio::select! {
+            biased;
+            earned = watched(self.waits_of(index), tick::earn(case, world)) => earned,
+            () = self.cancel.cancelled() => Err(Failure::skipped("interrupted after the last step")),
         }
     }
 

@@ -4,7 +4,7 @@ use crate::{
     manifest::Index,
     rules,
     scenario::steps::{Failure, Step, World, stage::names},
-    survival::traffic::{Answer, was_not_sent},
+    survival::traffic::{Answer, Endpoint, was_not_sent},
     verdicts::finding::Finding,
 };
 use cucumber::{
@@ -47,7 +47,7 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// Sends a command to the master. A list is compared with spaces between its items, and an error by its first word, such as `NOPERM`.
+/// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an error counts by its first word.
 /// Unsafe fix: Change the setting or ACL rule behind `{1}`, so that it gives `{2}`.
 #[given(expr = "Redis answers {string} with {string}")]
 #[then(expr = "Redis answers {string} with {string}")]
@@ -69,28 +69,41 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
     if run.has_faults() && !run.has_lasting_fault() {
         run.await_masters(None).await?;
     }
-    let (words, mut endpoint) = (words.iter().map(String::as_str).collect::<Vec<_>>(), world.endpoint(0).await?);
-    let mut answer = world.reply(&endpoint, &words).await?.answer;
+    let (name, words) = (words[0].to_uppercase(), words.iter().map(String::as_str).collect::<Vec<_>>());
+    let masters = match name.as_str() {
+        "ACL" | "CONFIG" | "FLUSHALL" | "FLUSHDB" | "FUNCTION" | "MODULE" | "PING" | "SCRIPT" => world.every_master().await?,
+        // Each shard has an answer of its own.
+        "DBSIZE" | "KEYS" | "SCAN" => vec![world.first_master().await?],
+        _ => world.every_master().await?.into_iter().take(1).collect(),
+    };
+    for master in &masters {
+        let Some(seen) = other_answer(world, &master.endpoint, &words, expected).await? else { continue };
+        let place = match words[..] {
+            [_, _, setting] if name == "CONFIG" => Some(master.place_of_setting(setting)),
+            _ => None,
+        };
+        return Err(Failure::violated(format!("Redis answers {seen:?}{} and not {expected:?}", master.among(&masters))).pointing_to(place));
+    }
+    world.grounds.data_was_deleted |= name.starts_with("FLUSH") && expected == "OK";
+    Ok(())
+}
+
+/// What Redis answers, unless that is the expected answer.
+async fn other_answer(world: &mut World, endpoint: &Endpoint, words: &[&str], expected: &str) -> Step<Option<String>> {
+    let mut answer = world.reply(endpoint, words).await?.answer;
     if let Answer::Refused(error) = &answer
         && let Some((host, port)) = error.strip_prefix("MOVED ").and_then(|moved| moved.split_once(' ')?.1.rsplit_once(':'))
     {
-        endpoint = endpoint.at(host, port.parse().unwrap_or(endpoint.port));
-        answer = world.reply(&endpoint, &words).await?.answer;
+        let owner = endpoint.at(host, port.parse().unwrap_or(endpoint.port));
+        answer = world.reply(&owner, words).await?.answer;
     }
     let seen = match answer {
         Answer::Value(value) => plain(&value.to_json()),
-        Answer::Refused(error) if error.split(' ').next() == Some(expected) => return Ok(()),
+        Answer::Refused(error) if error.split(' ').next() == Some(expected) => return Ok(None),
         Answer::Refused(error) if !was_not_sent(&error) => error,
         Answer::Refused(why) | Answer::Unknown(why) => return Err(Failure::violated(format!("{} gets no answer: {why}", words[0]))),
     };
-    if seen == expected {
-        return Ok(());
-    }
-    let place = match words[..] {
-        [config, _, setting] if config.eq_ignore_ascii_case("CONFIG") => world.stage.place_of_setting(&[setting]),
-        _ => None,
-    };
-    Err(Failure::violated(format!("Redis answers {seen:?} and not {expected:?}")).pointing_to(place))
+    Ok((seen != expected).then_some(seen))
 }
 
 /// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults so far. It heals those that last.

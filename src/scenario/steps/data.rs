@@ -254,6 +254,7 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
             .pointing_to(world.stage.place_of_data())
             .unsafely_fixed_by("Correct the document, or keep the data on no persistent volume and turn snapshots off."));
     }
+    world.grounds.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())
 }
@@ -269,6 +270,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     world.fault_after_writes(&ledger)?;
     let (earlier, lost_ms) = run.observation.borrow().loss();
     if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
+        world.grounds.allows_loss = true;
         world.stage.note(comparison.to_string());
         return Ok(());
     }

@@ -10,7 +10,7 @@ use crate::{
             monitored, scrapes_more_than, target, why_early, why_silent, wrong_labels,
         },
         steps::{
-            Failure, Step, World,
+            Failure, Premise, Step, World,
             stage::{Stage, obstacles::missing_image},
         },
     },
@@ -18,7 +18,7 @@ use crate::{
     targets::Capability,
 };
 use cucumber::then;
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets and what watches a cluster.
 const OF_OTHERS: [&str; 7] = ["up", "ALERTS", "scrape_", "kube_", "kubelet_", "container_", "node_"];
@@ -154,6 +154,7 @@ impl World {
                 return Err(missing_image(without, "redis_exporter"));
             }
         }
+        self.asks_one_workload()?;
         let pods = self.stage.redis_pods().await?;
         if pods.is_empty() {
             return Err(Failure::violated("there is no pod of Redis"));
@@ -177,7 +178,8 @@ impl World {
                     .await?;
                 self.stage.evidence().file(&format!("{name}.metrics"), text.clone());
                 let labels = target(set.as_ref(), exporter, name);
-                let samples = Sample::all(&text)
+                // Prometheus adds `up` to each scrape.
+                let samples = Sample::all(&format!("up 1\n{text}"))
                     .map_err(|line| Failure::violated(format!("the exporter of {name} answers with a line that is no metric: {line}")))?;
                 all.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
             }
@@ -214,10 +216,11 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     let set = world.stage.set()?;
     let exporters = world.stage.exporters()?;
     let missed = exporters.iter().filter_map(|exporter| monitored(set.as_ref(), exporter).err());
-    Failure::all(missed.map(|(place, words)| Failure::violated_at(place, words)))
+    Failure::all(missed.map(|(place, words)| Failure::violated_at(place, words)))?;
+    world.asks_one_workload()
 }
 
-/// Searches the exporters' output for each metric in the alert rules. Metrics of Kubernetes and Prometheus are not searched for.
+/// Searches the exporters' output for each metric in the alert rules. An alert on metrics from elsewhere counts as not asked.
 /// Fix: Correct the metric's name and labels in the alert to those that the exporter shows.
 #[then("every series that alerts ask for is shown by an exporter, or is one of the cache's own client")]
 async fn the_series_of_alerts_exist(world: &mut World) -> Step {
@@ -225,11 +228,15 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
     let is_recorded = |selector: &Selector| rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
     let asked = rules.iter().flat_map(|rule| rule.selectors.iter().map(move |selector| (rule, selector)));
     let asked = asked.filter(|(_, selector)| !is_recorded(selector));
-    let asked: Vec<_> = asked.map(|(rule, selector)| (rule.name.clone(), rule.place.clone(), selector.clone())).collect();
+    let asked: Vec<_> = asked
+        .map(|(rule, selector)| {
+            (format!("{} {}", if rule.is_alert { "alert" } else { "rule" }, rule.name), rule.place.clone(), selector.clone())
+        })
+        .collect();
     all_are_shown(world, &asked).await
 }
 
-/// Searches the exporters' output for each metric in the Grafana dashboards. Metrics of Kubernetes are not searched for.
+/// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics from elsewhere counts as not asked.
 /// Fix: Correct the metric's name and labels in the panel to those that the exporter shows.
 #[then("every series that the dashboard asks for is shown by an exporter, or is one of the cache's own client")]
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
@@ -270,8 +277,16 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     }
     let doubt = world.stage.doubt_about_labels()?;
     Failure::all(failures).map_err(|failure| failure.unless(doubt))?;
-    let others: BTreeSet<&str> = elsewhere.iter().map(|(.., selector)| selector.name()).collect();
-    world.stage.note(format!("{} selectors find their series; not looked for: {}", here.len(), Vec::from_iter(others).join(", ")));
+    let is_client_scraped = scrapes_more_than(world.stage.set()?.as_ref(), &world.stage.exporters()?[0]);
+    for (who, _, selector) in elsewhere.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))) {
+        let why = match (world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())), is_client_scraped) {
+            (true, true) => continue,
+            (true, false) => "no ServiceMonitor or PodMonitor of the manifests scrapes",
+            (false, _) => "nothing in this run publishes",
+        };
+        world.not_asked(who.clone(), &format!("reads {}, which {why}", selector.name()));
+    }
+    world.stage.note(format!("{} selectors find their series", here.len()));
     Ok(())
 }
 
@@ -290,7 +305,7 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
     Failure::all(readers.iter().map(|rule| Failure::violated_at(rule.place.clone(), format!("{} {problem}", rule.name))))
 }
 
-/// Simulates each failure at its worst. Every alert whose metrics are simulated must fire at least once, whatever the others do.
+/// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are not simulated counts as not asked.
 /// Fix: Correct the `expr` of this alert, or remove it.
 #[then("each alert can fire")]
 async fn each_alert_can_fire(world: &mut World) -> Step {
@@ -301,7 +316,13 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
     let is_simulated =
         |selector: &Selector| is_of_a_client(built_ins, selector) || courses[0].series().any(|series| series.name() == selector.name());
     let mut silent: Vec<(&Rule, &Rule)> = rules.iter().zip(&numbered).collect();
-    silent.retain(|(rule, _)| rule.is_alert && !rule.selectors.is_empty() && rule.selectors.iter().all(is_simulated));
+    silent.retain(|(rule, _)| rule.is_alert && !rule.selectors.is_empty());
+    silent.retain(|(alert, _)| {
+        let Some(unknown) = alert.selectors.iter().find(|selector| !is_simulated(selector)) else { return true };
+        world.not_asked(format!("alert {}", alert.name), &format!("reads {}, which is not simulated", unknown.name()));
+        false
+    });
+    world.premise(Premise::AtLeastOne("alert on simulated metrics"), !silent.is_empty());
     for course in &courses {
         if silent.is_empty() {
             break;
@@ -342,6 +363,8 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
     let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measure.parse::<Measure>().map_err(Failure::broken)?, value.into());
+    let is_watched = world.stage.rules()?.iter().any(|rule| course.series().any(|series| rule.reads(series)));
+    world.premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
     let change = |alert: &Rule| format!("Move the threshold in the `expr` of {}, so that it is false at {value} {measure}.", alert.name);
     world.stage.alerts_are_silent(&course, Course::CHANGE + Course::REST, change).await
 }

@@ -18,6 +18,13 @@ pub(in crate::scenario::steps) struct Recommendations {
     warnings: Vec<Finding>,
 }
 
+impl Recommendations {
+    /// Whether the remaining steps are recommendations, and the guarantee itself is checked without them.
+    pub(super) fn is_beyond_the_guarantee(&self) -> bool {
+        self.active && self.follows_a_check
+    }
+}
+
 impl World {
     /// Turns a violation into a warning, and a skipped check into a note. Other failures are returned.
     pub(crate) fn warn(&mut self, failure: Failure) -> Step {

@@ -51,6 +51,10 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         checked.down_ms = outages.and_then(|outages| outages.into_iter().max());
         checked.failovers = (0..observation.faults.len()).filter_map(|fault| observation.failover(fault)).collect();
     }
+    // A procedure is no event, so nothing says which writes must survive it.
+    if let (None, Some(after)) = (observation.event, &observation.after) {
+        checked.recovery(observation, &after.problems);
+    }
     if let Some(reason) = &observation.stuck_rollout {
         // An upgrade is judged by its data, and the user's cluster may have a node for the new pod.
         let is_error = !observation.is_upgrade() && observation.skipped.is_none();

@@ -23,7 +23,7 @@ const SCENARIO_RATE: f64 = 200.0;
 
 impl Run {
     /// Starts the clients. If they cannot write the way the application would, that is recorded and they connect to the pods.
-    pub(super) async fn start_clients(&self) -> Result {
+    pub(crate) async fn start_clients(&self) -> Result {
         if self.route.borrow().is_some() {
             return Ok(());
         }

@@ -71,6 +71,32 @@ impl Run {
         Ok(settling)
     }
 
+    /// Completes the observation after the last step of a scenario. A fault that lasts stays, so no recovery from it is awaited.
+    pub(crate) async fn conclude(&self, reads_back: bool) -> Result {
+        // An upgrade has waited for its own recovery.
+        if self.has_lasting_fault() || self.observation.borrow().is_upgrade() {
+            return self.collect_evidence().await;
+        }
+        let has_given_up = self.observation.borrow().after.as_ref().is_some_and(|after| !after.problems.is_empty());
+        if self.has_faults() && !has_given_up {
+            let after = self.await_goal(Goal::Recovered, None).await?;
+            self.observation.borrow_mut().after = Some(after);
+        }
+        let view = self.poll().await?;
+        if view.problems(&self.expected).is_empty() {
+            self.sample_services(&view).await?;
+        }
+        if reads_back && self.has_faults() {
+            self.read_back().await?;
+        }
+        self.collect_evidence().await
+    }
+
+    /// The master of each shard, as it was last seen.
+    pub(crate) fn shard_masters(&self) -> Vec<Member> {
+        self.shards.borrow().iter().map(|shard| shard.master.clone()).collect()
+    }
+
     /// How many Redis, or how many Sentinels, the workloads ask for.
     pub(crate) fn expected_pods(&self, are_sentinels: bool) -> usize {
         let servers = self.deployment.servers.iter().zip(&self.expected.pods);

@@ -107,7 +107,7 @@ fn told(output: &Output) -> String {
 fn in_docker_the_documents_give_the_same_warnings_and_leave_nothing() {
     let _alone = ready();
     let before = left();
-    documents::have_two_warnings_on("docker");
+    documents::have_one_warning_on("docker");
     assert_eq!(left(), before, "something of ours stays in Docker");
 }
 

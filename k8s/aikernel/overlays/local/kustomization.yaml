@@ -9,4 +9,5 @@ patches:
       kind: StatefulSet
       name: redis
   - path: no-service-monitor.yaml
+  - path: no-pod-monitor.yaml
   - path: no-rules.yaml

@@ -52,6 +52,7 @@ const RESOURCES: &[Resource] = &[
     of("ClusterRoleBinding", "clusterrolebindings", "rbac.authorization.k8s.io", &[]),
     of("StorageClass", "storageclasses", "storage.k8s.io", &["sc"]),
     of("PriorityClass", "priorityclasses", "scheduling.k8s.io", &["pc"]),
+    of("PodMonitor", "podmonitors", "monitoring.coreos.com", &["pmon"]),
     of("ServiceMonitor", "servicemonitors", "monitoring.coreos.com", &["smon"]),
     of("PrometheusRule", "prometheusrules", "monitoring.coreos.com", &["promrule"]),
 ];

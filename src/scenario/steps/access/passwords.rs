@@ -92,6 +92,7 @@ fn mounted_modes(workload: &Workload<'_>, secret: &str, key: &str) -> Vec<(u64, 
 /// Fix: Mount the Secret as a volume with `defaultMode: 0400`, and give the pod an `fsGroup`.
 #[then("the password's Secret is mounted with a restricted mode")]
 async fn the_secret_is_mounted(world: &mut World) -> Step {
+    world.asks_one_workload()?;
     world.stage.password_is_mounted_privately()
 }
 
@@ -146,6 +147,7 @@ impl World {
 /// Fix: Write the password only to files that others cannot read: run `umask 077` first.
 #[then("the password lies in a file that others cannot read")]
 async fn the_password_lies_in_a_file(world: &mut World) -> Step {
+    world.asks_one_workload()?;
     world.stage.password_is_mounted_privately()?;
     let (redis, object, container) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.redis_container().await?);
     let mounts = json::list(&object.json, &format!("{}/volumeMounts", redis.container_pointer()));

@@ -4,7 +4,7 @@ use super::ingress::Attempt;
 use crate::{
     manifest::{Place, Workload},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Premise, Step, World,
         manifests::pods::lone_pod,
         phrase::rows,
         stage::{Stage, obstacles::missing_image},
@@ -127,6 +127,7 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
         let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
         Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
     };
+    world.premise(Premise::AtLeastOne("row in the table"), !rows.is_empty());
     world.try_connections(rows.iter().map(connection).collect::<Step<_>>()?).await
 }
 

@@ -4,7 +4,7 @@ use super::node::last_victim;
 use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, Place, json::holds},
-    scenario::steps::{Failure, Step, World, stage::Stage},
+    scenario::steps::{Failure, Premise, Step, World, stage::Stage},
     survival::{
         Event,
         fault::key_of,
@@ -61,6 +61,8 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
     if pods.iter().any(|pod| pod["metadata"]["name"] == first.as_str() && holds(pod, "Ready")) {
         return Err(Failure::broken(format!("{first} was back before another one could be evicted")));
     }
+    world.premise(Premise::AtLeastOne("other Redis pod"), others().next().is_some());
+    world.asks_one_workload()?;
     for pod in others() {
         match target.evict(&key_of(pod)).await {
             Err(TargetError::Kept { reason, .. }) => world.stage.note(reason),

@@ -58,6 +58,7 @@ impl World {
         let run = self.steady_run().await?;
         Box::pin(self.watch_listeners()).await?;
         self.age_writes(&run).await?;
+        Box::pin(self.write_past_the_backup(&run)).await?;
         run.prepare_fault(like).await?;
         self.engine.is_after_event = false;
         let result = inject(&run).await;
@@ -165,6 +166,7 @@ async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> 
 /// Deletes the data files of every Redis, kills them, and waits until they are back. It does not run on an existing cluster.
 #[when("Redis comes back empty")]
 async fn redis_comes_back_empty(world: &mut World) -> Step {
+    world.grounds.data_was_deleted = true;
     world.inject_with(None, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
 }
 

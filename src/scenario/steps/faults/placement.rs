@@ -4,10 +4,10 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, Quantity, json, selector},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Premise, Step, World,
         stage::{
             Stage,
-            live::{last_event_of, pods_of, volume_at},
+            live::{is_terminating, last_event_of, pods_of, volume_at},
             workload::Redis,
         },
     },
@@ -29,13 +29,18 @@ use std::{
 async fn no_two_on_the_same_node(world: &mut World) -> Step {
     let mut nodes: BTreeMap<String, String> = BTreeMap::new();
     let mut failures = Vec::new();
-    for pod in &world.stage.redis_pods().await? {
+    let (mut pods, target) = (world.stage.redis_pods().await?, world.stage.target().await?);
+    for workload in world.other_redis()? {
+        pods.extend(pods_of(target.as_ref(), &workload).await?.into_iter().filter(|pod| !is_terminating(pod)));
+    }
+    for pod in pods.iter().filter(|pod| json::has(pod, "/spec/nodeName")) {
         let (node, name) = (json::text(pod, "/spec/nodeName").to_owned(), json::text(pod, "/metadata/name").to_owned());
         if let Some(other) = nodes.insert(node.clone(), name.clone()) {
             failures.push(Failure::violated(format!("{other} and {name} both run on {node}")).pointing_to(world.stage.place_of_affinity()));
         }
     }
     Failure::all(failures)?;
+    world.premise(Premise::AtLeastOne("second Redis pod"), nodes.len() > 1);
     world.stage.note(format!("{} Redis on as many nodes", nodes.len()));
     Ok(())
 }
@@ -45,6 +50,7 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
 /// Fix otherwise: Let the `labelSelector` of the anti-affinity select the Redis pods.
 #[then("the manifests ask to spread the Redis pods")]
 async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
+    world.asks_one_workload()?;
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
     if object.at(&redis.template).is_some_and(is_spread) {
         return Ok(());
@@ -192,8 +198,9 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
         }
     }
     Failure::all(failures)?;
+    world.premise(Premise::AtLeastOne("Redis pod"), !seen.is_empty());
     world.data.claims = seen;
-    Ok(())
+    world.asks_one_workload()
 }
 
 /// Compares the claims with those of an earlier check. A new claim with the same name does not count.

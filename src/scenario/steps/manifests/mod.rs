@@ -14,8 +14,9 @@ use crate::{
 use cucumber::then;
 use serde_json::Value;
 
-/// The workload that runs Redis, and Redis in it.
-fn redis(world: &World) -> Step<(Object, Redis)> {
+/// The workload that runs Redis, and Redis in it. Other workloads of the deployment count as not asked.
+fn redis(world: &mut World) -> Step<(Object, Redis)> {
+    world.asks_one_workload()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
 }
 
@@ -33,7 +34,7 @@ fn quantity_is(object: &Object, pointer: &str, expected: &str, what: &str) -> St
 }
 
 /// Compares the `requests` or the `limits` of the Redis container.
-fn resources_are(world: &World, list: &str, cpu: &str, memory: &str) -> Step {
+fn resources_are(world: &mut World, list: &str, cpu: &str, memory: &str) -> Step {
     let (workload, redis) = redis(world)?;
     let check = |(name, expected): (&str, &str)| {
         let pointer = format!("{}/resources/{list}/{name}", redis.container_pointer());

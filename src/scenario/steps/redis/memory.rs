@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, Premise, Step, World},
     survival::{
         replies,
         run::Run,
@@ -31,11 +31,15 @@ pub(in crate::scenario::steps) struct Pressure {
     idle_gone: u64,
     busy_gone: u64,
     fresh_gone: u64,
+    /// The streams that were written, and those of them that have lost entries.
+    streams: u64,
     torn: u64,
     evicted: u64,
     /// More than so many were to be evicted.
     wanted: u64,
     refused: Tally,
+    /// The step watched whether Redis is killed.
+    is_watched: bool,
     /// How Redis came to its end under it, if it did.
     death: Option<Death>,
 }
@@ -212,6 +216,7 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     if pressure.busy_gone * 100 > all * percent {
         return Err(Failure::violated(text).pointing_to(world.stage.place_of_setting(&POLICY)));
     }
+    world.premise(Premise::AtLeastOne("evicted key"), all > 0);
     world.stage.note(text);
     Ok(())
 }
@@ -221,7 +226,8 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
 /// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
 #[then("used memory stays within maxmemory and one write")]
 async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
-    let endpoint = world.endpoint(0).await?;
+    world.premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
+    let endpoint = world.first_master().await?.endpoint;
     let used = figure(world, &endpoint, "used_memory").await?;
     let not_counted = figure(world, &endpoint, "mem_not_counted_for_evict").await?;
     let most = figure(world, &endpoint, "maxmemory").await?;
@@ -259,7 +265,8 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
         let why = torn.refused.keys().next().or(torn.first_unknown.as_ref()).cloned().unwrap_or_default();
         return Err(Failure::broken(format!("{} streams could not be looked at: {why}", torn.unknown + torn.refusals())));
     }
-    world.data.pressure = Some(Pressure { torn: torn.hit_count(), evicted, wanted: evictions, refused: all, ..Pressure::default() });
+    world.data.pressure =
+        Some(Pressure { streams: written, torn: torn.hit_count(), evicted, wanted: evictions, refused: all, ..Pressure::default() });
     Ok(())
 }
 
@@ -274,7 +281,8 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     if pressure.torn > 0 {
         return Err(Failure::violated(format!("{} streams have lost some of their entries", pressure.torn)));
     }
-    let note = format!("{} whole streams were evicted", pressure.evicted);
+    let (note, has_streams) = (format!("{} whole streams were evicted", pressure.evicted), pressure.streams > 0);
+    world.premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
     world.stage.note(format!("{}Redis evicts whole streams, never their old entries", crate::verdicts::REFUTED));
     Ok(())
@@ -321,7 +329,7 @@ async fn the_store_is_filled(world: &mut World) -> Step {
     for holding in held {
         holding.release().await?;
     }
-    world.data.pressure = Some(Pressure { death, refused: all, ..Pressure::default() });
+    world.data.pressure = Some(Pressure { is_watched: true, death, refused: all, ..Pressure::default() });
     Ok(())
 }
 
@@ -345,6 +353,9 @@ async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>
 /// Fix otherwise: Raise the memory limit, or lower `maxmemory`.
 #[then("Redis was not killed for memory")]
 async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
+    let limit = format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
+    world.premise(Premise::AtLeastOne("memory limit"), world.stage.redis_object()?.at(&limit).is_some());
+    world.premise(Premise::AtLeastOne("full store with unread replies"), pressure(world)?.is_watched);
     match &pressure(world)?.death {
         // Beyond that nothing is promised: a shell around a killed Redis ends by itself, for a reason of its own.
         Some(death) if death.unread > 64 << 20 => Ok(()),

@@ -13,6 +13,7 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         stage::{live::volume_at, names},
+        world::runtime::Instance,
     },
     survival::{
         replies,
@@ -43,15 +44,35 @@ impl World {
         Until::within(limit).met(what, poll).await
     }
 
-    /// One setting of the running Redis.
+    /// One setting of the first master. Other masters count as not asked.
     pub(super) async fn setting(&mut self, name: &str) -> Step<String> {
-        self.setting_if_known(name).await?.ok_or_else(|| Failure::violated(format!("Redis knows no setting {name}")))
+        let master = self.first_master().await?;
+        self.setting_of(&master, name).await
     }
 
-    /// One setting of the running Redis; `None` where its version has none of that name.
-    async fn setting_if_known(&mut self, name: &str) -> Step<Option<String>> {
-        let endpoint = self.endpoint(0).await?;
-        let reply = self.reply(&endpoint, &["CONFIG", "GET", name]).await;
+    async fn setting_of(&mut self, redis: &Instance, name: &str) -> Step<String> {
+        self.setting_if_known(&redis.endpoint, name).await?.ok_or_else(|| Failure::violated(format!("Redis knows no setting {name}")))
+    }
+
+    /// Fails with every master whose setting does not fit. `wanted` ends the message.
+    async fn each_master_has(&mut self, name: &str, wanted: &str, fits: impl Fn(&str) -> bool) -> Step {
+        let (masters, mut seen, mut places) = (self.every_master().await?, Vec::new(), Vec::new());
+        for master in &masters {
+            let value = self.setting_of(master, name).await?;
+            if !fits(&value) {
+                seen.push(format!("{value:?}{}", master.among(&masters)));
+                places.push(master.place_of_setting(name));
+            }
+        }
+        if seen.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::violated(format!("{name} is {}{wanted}", seen.join(", "))).pointing_to(places.first().cloned()).standing_at(places))
+    }
+
+    /// `None` where its version has no setting of that name.
+    async fn setting_if_known(&mut self, endpoint: &Endpoint, name: &str) -> Step<Option<String>> {
+        let reply = self.reply(endpoint, &["CONFIG", "GET", name]).await;
         let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("the value of {name} is unknown"))))?.answer {
             Answer::Value(value) => value.to_json(),
             // The setting may be right or wrong.
@@ -111,15 +132,11 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Compares a setting of the running Redis, such as `appendonly`, with this value.
+/// Compares a setting of each running master, such as `appendonly`, with this value.
 /// Unsafe fix: Set `{1} "{2}"`.
 #[then(expr = "Redis answers CONFIG GET {string} with {string}")]
 async fn redis_answers_config_get(world: &mut World, name: String, expected: String) -> Step {
-    let value = world.setting(&name).await?;
-    if value == expected {
-        return Ok(());
-    }
-    Err(Failure::violated(format!("{name} is {value:?} and not {expected:?}")).pointing_to(world.stage.place_of_setting(&[&name])))
+    world.each_master_has(&name, &format!(" and not {expected:?}"), |value| value == expected).await
 }
 
 /// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim there.
@@ -162,34 +179,41 @@ async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String
     Ok(())
 }
 
-/// The names in Redis' data directory.
-async fn data_directory(world: &mut World) -> Step<(String, Vec<String>)> {
-    let directory = world.setting("dir").await?;
-    let container = world.stage.redis_container().await?;
-    let listed = world.stage.ask(&container, &["ls", "-A", &directory]).await?;
-    Ok((directory, listed.lines().map(ToOwned::to_owned).collect()))
+/// What the data directory of one master holds.
+struct Listing {
+    path: String,
+    /// The path, and the master if there are several.
+    label: String,
+    names: Vec<String>,
+}
+
+async fn data_directories(world: &mut World) -> Step<Vec<Listing>> {
+    let (masters, mut listings) = (world.every_master().await?, Vec::new());
+    for master in &masters {
+        let path = world.setting_of(master, "dir").await?;
+        let names = world.stage.ask(&master.container, &["ls", "-A", &path]).await?.lines().map(ToOwned::to_owned).collect();
+        listings.push(Listing { label: format!("{path}{}", master.among(&masters)), path, names });
+    }
+    Ok(listings)
 }
 
 /// A file or folder with this name must exist where the running Redis stores its data, such as `dump.rdb`.
 /// Unsafe fix: Turn on what writes {1}: `appendonly yes`, or a `save` rule.
 #[then(expr = "the data directory holds {string}")]
 async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
-    let (directory, names) = data_directory(world).await?;
-    if names.contains(&name) {
-        return Ok(());
-    }
-    Err(Failure::violated(format!("{directory} holds {names:?} and no {name}")).pointing_to(world.stage.place_of_setting(&["appendonly"])))
+    let listings = data_directories(world).await?;
+    let Some(Listing { label, names, .. }) = listings.iter().find(|listing| !listing.names.contains(&name)) else { return Ok(()) };
+    Err(Failure::violated(format!("{label} holds {names:?} and no {name}")).pointing_to(world.stage.place_of_setting(&["appendonly"])))
 }
 
 /// No file or folder with this name may exist where the running Redis stores its data.
 /// Unsafe fix: Turn off what writes {1}, or correct the document.
 #[then(expr = "the data directory does not hold {string}")]
 async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
-    let (directory, names) = data_directory(world).await?;
-    if names.contains(&name) {
-        return Err(Failure::violated(format!("{directory} holds {}", names.join(", "))));
+    match data_directories(world).await?.iter().find(|listing| listing.names.contains(&name)) {
+        Some(Listing { label, names, .. }) => Err(Failure::violated(format!("{label} holds {}", names.join(", ")))),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 /// Redis must not have written any file there. Files from ConfigMaps and Secrets are ignored.
@@ -198,15 +222,18 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
 /// Unsafe fix otherwise: Remove what writes these files.
 #[then("the data directory is empty")]
 async fn the_data_directory_is_empty(world: &mut World) -> Step {
-    let (directory, mut names) = data_directory(world).await?;
     let redis = world.stage.redis()?;
-    names.retain(|name| !is_shown(&redis.role.data, &format!("{}/{name}", directory.trim_end_matches('/'))));
-    if names.is_empty() {
-        return Ok(());
+    for Listing { path, label, mut names } in data_directories(world).await? {
+        names.retain(|name| !is_shown(&redis.role.data, &format!("{}/{name}", path.trim_end_matches('/'))));
+        if !names.is_empty() {
+            // The names show which setting wrote them.
+            let setting = if names.iter().any(|name| name.starts_with("appendonly")) { "appendonly" } else { "save" };
+            return Err(
+                Failure::violated(format!("{label} holds {}", names.join(", "))).pointing_to(world.stage.place_of_setting(&[setting]))
+            );
+        }
     }
-    // The names show which setting wrote them.
-    let settings: &[&str] = if names.iter().any(|name| name.starts_with("appendonly")) { &["appendonly"] } else { &["save"] };
-    Err(Failure::violated(format!("{directory} holds {}", names.join(", "))).pointing_to(world.stage.place_of_setting(settings)))
+    Ok(())
 }
 
 /// Whether a path below the data directory is a file that a ConfigMap or Secret brings, or leads to one: nothing that Redis wrote.
@@ -227,7 +254,8 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         return Err(Failure::violated(format!("save is {save:?}: at its end such a Redis saves what has changed")));
     }
     // From version 7 on, this setting forces a snapshot at shutdown.
-    let at_the_end = world.setting_if_known("shutdown-on-sigterm").await?.unwrap_or_default();
+    let endpoint = world.endpoint(0).await?;
+    let at_the_end = world.setting_if_known(&endpoint, "shutdown-on-sigterm").await?.unwrap_or_default();
     if at_the_end.split_whitespace().any(|word| word == "save") {
         let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
@@ -239,7 +267,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     let (level, file) = (world.setting("loglevel").await?, world.setting("logfile").await?);
     if !matches!(level.as_str(), "notice" | "verbose" | "debug") || !file.is_empty() {
         let by = if file.is_empty() { format!("loglevel {level}") } else { format!("logfile {file}") };
-        world.stage.note(format!("the log has no shutdown message ({by}), so only the settings show that it saves nothing"));
+        world.not_asked("the log".into(), &format!("has no shutdown message ({by}), so only the settings show that Redis saves nothing"));
         return Ok(());
     }
     let container = world.stage.redis_container().await?;
@@ -266,38 +294,46 @@ fn shutdown_line(log: &str) -> Step<&str> {
     }
 }
 
-/// Reads the user id of the running Redis process, such as 999.
+/// Reads the user id of each running Redis process, such as 999.
 /// Fix: Set `runAsUser: {1}`. Existing data files must be writable for that user.
 #[then(expr = "the process of Redis runs as user {int}")]
 async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
-    let status = process_status(world).await?;
-    let users: Vec<&str> = field(&status, "Uid:").split_whitespace().collect();
-    if users.iter().all(|found| *found == user.to_string()) && !users.is_empty() {
-        return Ok(());
+    for (name, status) in process_statuses(world).await? {
+        let users: Vec<&str> = field(&status, "Uid:").split_whitespace().collect();
+        if users.is_empty() || users.iter().any(|found| *found != user.to_string()) {
+            return Err(Failure::violated(format!(
+                "{name} runs with the user ids {} (real, effective, saved, file system)",
+                users.join(", ")
+            ))
+            .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")));
+        }
     }
-    Err(Failure::violated(format!("it runs with the user ids {} (real, effective, saved, file system)", users.join(", ")))
-        .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")))
+    Ok(())
 }
 
-/// The running Redis process must have the flag `NoNewPrivs`, which `allowPrivilegeEscalation: false` sets.
+/// Each running Redis process must have the flag `NoNewPrivs`, which `allowPrivilegeEscalation: false` sets.
 /// Fix: Set `allowPrivilegeEscalation: false`.
 #[then("it cannot gain privileges")]
 async fn it_cannot_gain_privileges(world: &mut World) -> Step {
-    let status = process_status(world).await?;
-    let found = field(&status, "NoNewPrivs:");
-    if found == "1" {
-        return Ok(());
+    for (name, status) in process_statuses(world).await? {
+        let found = field(&status, "NoNewPrivs:");
+        if found != "1" {
+            return Err(Failure::violated(format!("NoNewPrivs is {found} in {name}"))
+                .pointing_to(world.stage.place_of_field("/securityContext/allowPrivilegeEscalation")));
+        }
     }
-    Err(Failure::violated(format!("NoNewPrivs is {found}"))
-        .pointing_to(world.stage.place_of_field("/securityContext/allowPrivilegeEscalation")))
+    Ok(())
 }
 
-/// The status of the process of Redis in its container: the first one, or one that a script has started.
-async fn process_status(world: &mut World) -> Step<String> {
-    let container = world.stage.redis_container().await?;
-    // A process may exit before its status is read.
-    let all = world.stage.ask(&container, &["sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null || true"]).await?;
-    only_redis(&all).map_err(|why| Failure::broken(format!("{why} in {container}")))
+/// The pod of each Redis, and the status of its process: the first one in its container, or one that a script has started.
+async fn process_statuses(world: &mut World) -> Step<Vec<(String, String)>> {
+    let mut statuses = Vec::new();
+    for Instance { name, container, .. } in world.every_redis().await? {
+        // A process may exit before its status is read.
+        let all = world.stage.ask(&container, &["sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null || true"]).await?;
+        statuses.push((name, only_redis(&all).map_err(|why| Failure::broken(format!("{why} in {container}")))?));
+    }
+    Ok(statuses)
 }
 
 /// The one status of a Redis server among those of all processes.

@@ -43,6 +43,7 @@ impl World {
     /// Applies the variant with the settings that the step quotes.
     async fn apply_with(&mut self, name: &str, step: &gherkin::Step) -> Step {
         let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
+        self.stage.derived.added.push("settings");
         self.stage.apply_changed(name, |_, set| paste(set, text)).await
     }
 
@@ -154,30 +155,33 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
 /// Fix otherwise: Raise the memory limit to at least 1.5 times `maxmemory`.
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
-    let (object, redis, endpoint) = (world.stage.redis_object()?, world.stage.redis()?, world.endpoint(0).await?);
-    let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
-    let Some(limit) = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units) else {
-        world.stage.note("the container has no memory limit");
-        return Ok(());
-    };
-    match world.setting_at(&endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes).unwrap_or(0) {
-        most if (1..limit).contains(&most) => Ok(()),
-        most => {
-            Err(Failure::violated_at(object.place_of(&pointer), format!("maxmemory is {most}, and the container's limit is {limit} bytes")))
+    let (set, masters) = (world.stage.set()?, world.every_master().await?);
+    for master in &masters {
+        let (id, on) = (&master.server.id, master.among(&masters));
+        let object = set.get(&id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
+        let pointer = format!("{}/resources/limits/memory", id.pointer);
+        let Some(limit) = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units) else {
+            world.stage.note(format!("the container has no memory limit{on}"));
+            continue;
+        };
+        let most = world.setting_at(&master.endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes).unwrap_or(0);
+        if !(1..limit).contains(&most) {
+            let seen = format!("maxmemory is {most}{on}, and the container's limit is {limit} bytes");
+            return Err(Failure::violated_at(object.place_of(&pointer), seen));
         }
     }
+    Ok(())
 }
 
-/// One of the `save` rules of the running Redis must fire by then. It may have other rules too.
+/// One of the `save` rules of each running master must fire by then. It may have other rules too.
 /// Fix: Add `save {1} {2}`.
 #[then(expr = "Redis takes a snapshot after {int} seconds if {int} keys changed")]
 async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -> Step {
-    let save = world.setting("save").await?;
-    let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
-    if numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes) {
-        return Ok(());
-    }
-    Err(Failure::violated(format!("save is {save:?}")).pointing_to(world.stage.place_of_setting(&["save"])))
+    let fires = |save: &str| {
+        let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
+        numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
+    };
+    world.each_master_has("save", "", fires).await
 }
 
 #[cfg(test)]

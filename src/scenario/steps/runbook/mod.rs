@@ -113,6 +113,8 @@ impl World {
     /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
     pub(super) async fn run_block(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
         if self.engine.run.is_some() {
+            // Commands may delete data on purpose.
+            self.grounds.allows_loss = true;
             self.first_sync_is_over().await?;
             let begin = async |run: &Run| {
                 run.begin_fault(&[run.master()], "");
@@ -214,8 +216,12 @@ async fn the_snapshot_is_there(world: &mut World) -> Step {
 /// Deletes all keys in all databases, so that a later step can restore them.
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> Step {
-    let deleted = world.in_database(0, &["FLUSHALL"]).await.map(drop);
-    deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))
+    for master in world.every_master().await? {
+        let deleted = world.command(&master.endpoint, &["FLUSHALL"]).await;
+        deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
+    }
+    world.grounds.data_was_deleted = true;
+    Ok(())
 }
 
 /// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis loads it at its next start.

@@ -3,8 +3,12 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::roles::Server,
-    scenario::steps::{Failure, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
-    survival::traffic::Endpoint,
+    scenario::steps::{Failure, Premise, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
+    survival::{
+        observation::{WriteOutcome, Writes},
+        run::Run,
+        traffic::Endpoint,
+    },
     targets::{Capability, ContainerRef},
 };
 use cucumber::{gherkin, then, when};
@@ -93,7 +97,7 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     Ok(())
 }
 
-/// Reads back all acknowledged writes after a restore.
+/// Reads back all acknowledged writes after a restore. If the data was neither deleted nor replaced, the scenario is not tested.
 /// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
 /// Then run `CONFIG SET appendonly yes`.
 #[then("the restore brings back every acknowledged write")]
@@ -113,9 +117,26 @@ async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
 const IGNORED: &str = "copying dump.rdb into the pod and restarting it restores nothing: Redis overwrites the file when it stops, \
     and prefers its append-only file or its master's data when it starts";
 
+impl World {
+    /// Starts clients if the next check is that of a restore, and no step has deleted the data.
+    /// Their writes are newer than the backup, so a restore that replaces the data loses them.
+    pub(in crate::scenario::steps) async fn write_past_the_backup(&self, run: &Run) -> Step {
+        let mut checks = self.stage.case.scenario.steps.iter().skip(self.step + 1).take_while(|step| step.ty != gherkin::StepType::When);
+        if !self.grounds.data_was_deleted && checks.any(|step| step.value.starts_with("the restore brings back ")) {
+            run.start_clients().await?;
+        }
+        Ok(())
+    }
+}
+
 async fn check_restore(world: &mut World, if_ignored: Failure) -> Step {
     let (_, comparison) = world.comparison().await?;
     if comparison.is_whole() {
+        let run = world.run().await?;
+        let is_lost = |writes: &Writes| writes.outcome == WriteOutcome::Lost;
+        let lost_later_writes = run.observation.borrow().shards.iter().all(|shard| shard.writes.iter().any(is_lost));
+        world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
+        world.grounds.allows_loss = true;
         return Ok(());
     }
     let failure = if comparison.is_lost() { if_ignored } else { Failure::violated(format!("the restore is incomplete: {comparison}")) };

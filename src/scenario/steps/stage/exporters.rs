@@ -25,7 +25,7 @@ impl Stage {
     }
 
     /// The crashes of the exporters that this scenario runs without.
-    pub(in crate::scenario::steps) fn left_out_exporters(&self) -> Vec<Crash> {
+    pub(crate) fn left_out_exporters(&self) -> Vec<Crash> {
         let mut crashes = self.case.subject.crashes();
         crashes.retain(|crash| self.applied.as_ref().is_some_and(|applied| applied.without_program.contains(&crash.exporter)));
         crashes

@@ -11,6 +11,7 @@ pub(crate) mod variants;
 pub(super) mod workload;
 
 mod apply;
+mod changes;
 mod exporters;
 mod places;
 mod sets;

@@ -84,6 +84,9 @@ impl Stage {
                 let derived = crate::scenario::steps::stage::variants::derive(name, set.as_ref(), self.built_ins())?;
                 self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
                 self.runs_derived(name);
+                if !set.differences(&derived).is_empty() {
+                    self.derived.added.push(crate::scenario::steps::stage::variants::addition(name));
+                }
                 Ok(Arc::new(derived))
             }
         }

@@ -6,6 +6,7 @@ mod diagnose;
 mod judge;
 mod upgrade;
 mod values;
+mod whole_run;
 mod workers;
 
 use crate::{

@@ -1,6 +1,7 @@
 //! What the steps of a scenario say about the grounds of their checks. The runner reads it before the scenario passes.
 
 use super::World;
+use crate::{manifest::ObjectKey, scenario::steps::Step, survival::run::peers, verdicts::Qualifier};
 
 /// What must have happened for a check to prove anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +19,7 @@ impl Premise {
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Failover => "no other Redis became master, so no failover was tried".into(),
-            Self::DataGone => "the data was never gone, so its presence proves no restore".into(),
+            Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
             Self::AtLeastOne(what) => format!("there was no {what} to check"),
         }
     }
@@ -29,13 +30,55 @@ impl Premise {
 pub(crate) struct Grounds {
     /// The premises that did not occur.
     pub(crate) unmet: Vec<Premise>,
+    /// The members that were left out.
+    pub(crate) not_asked: Vec<Qualifier>,
+    /// A step has deleted the data on purpose.
+    pub(in crate::scenario::steps) data_was_deleted: bool,
+    /// A step allows a loss of writes, or may have caused one on purpose.
+    pub(in crate::scenario::steps) allows_loss: bool,
 }
 
 impl World {
     /// States what a check rests on. If that did not occur, the scenario goes on and may still fail, but it cannot pass.
     pub(crate) fn premise(&mut self, premise: Premise, occurred: bool) {
-        if !occurred {
+        if occurred {
+            return;
+        }
+        if self.recommendations.is_beyond_the_guarantee() {
+            self.stage.note(format!("a recommendation was not tested: {}", premise.reason()));
+        } else {
             self.grounds.unmet.push(premise);
         }
+    }
+
+    /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence that begins with the member.
+    pub(crate) fn not_asked(&mut self, member: String, why: &str) {
+        let qualifier = Qualifier::NotAsked { reason: format!("{member} {why}"), member };
+        if !self.grounds.not_asked.contains(&qualifier) {
+            self.grounds.not_asked.push(qualifier);
+        }
+    }
+
+    /// The other workloads of the deployment that run Redis. There are none if the scenario has chosen one workload.
+    pub(in crate::scenario::steps) fn other_redis(&self) -> Step<Vec<ObjectKey>> {
+        if self.stage.case.redis.is_some() {
+            return Ok(Vec::new());
+        }
+        let (roles, redis) = (self.stage.roles()?, self.stage.redis()?);
+        let servers = peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| !is_sentinel);
+        let mut others: Vec<ObjectKey> = servers.map(|(server, _)| server.id.workload.clone()).collect();
+        others.retain(|other| *other != redis.workload);
+        others.dedup();
+        Ok(others)
+    }
+
+    /// States that a check looks at one workload of Redis.
+    pub(in crate::scenario::steps) fn asks_one_workload(&mut self) -> Step {
+        let asked = self.stage.redis()?.workload.name;
+        for other in self.other_redis()? {
+            let why = format!("was not checked, only {asked}; add a scenario with: Given Redis \"{}\" runs", other.name);
+            self.not_asked(format!("Redis {}", other.name), &why);
+        }
+        Ok(())
     }
 }

@@ -8,7 +8,7 @@ mod state;
 use crate::{
     report::evidence::Evidence,
     scenario::{
-        case::{Case, Crash, Places},
+        case::{Case, Places},
         steps::{
             application::Applications,
             data::Data,
@@ -37,6 +37,8 @@ pub struct World {
     pub(super) engine: Engine,
     pub(super) applications: Applications,
     pub(super) recommendations: Recommendations,
+    /// The index of the step that runs.
+    pub(crate) step: usize,
     pub(crate) grounds: grounds::Grounds,
     pub(crate) state: state::State,
 }
@@ -58,6 +60,7 @@ impl World {
             engine: Engine::default(),
             applications: Applications::default(),
             recommendations: Recommendations::default(),
+            step: 0,
             grounds: grounds::Grounds::default(),
             state: state::State::default(),
         }
@@ -91,11 +94,6 @@ impl World {
             self.evidence().timeline("exporters", serde_json::json!({ "error": failure.to_string() }));
             false
         })
-    }
-
-    /// The crash of an exporter that the scenario ran without.
-    pub(crate) fn bypassed_crash(&self) -> Option<Crash> {
-        self.stage.left_out_exporters().into_iter().next()
     }
 
     /// What was noted.

@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
+    manifest::{Place, roles},
     scenario::steps::{Failure, Step, World, stage::obstacles},
     survival::{
         Event,
@@ -30,13 +31,31 @@ pub(in crate::scenario::steps) struct Instance {
     pub(in crate::scenario::steps) endpoint: Endpoint,
     /// The pod's name in a headless Service.
     pub(in crate::scenario::steps) host: Option<String>,
+    /// Its container in the manifests.
+    pub(in crate::scenario::steps) server: roles::Server,
 }
 
 impl Instance {
     pub(in crate::scenario::steps) fn of(run: &Run, member: &Member) -> Step<Self> {
         let deployment = &run.deployment;
         let (container, endpoint) = (deployment.container(member), deployment.endpoint(member)?);
-        Ok(Self { name: member.pod.clone(), container, endpoint, host: deployment.host(member) })
+        Ok(Self {
+            name: member.pod.clone(),
+            container,
+            endpoint,
+            host: deployment.host(member),
+            server: deployment.server(member)?.role.clone(),
+        })
+    }
+
+    /// The line that gives it this setting, or else its container.
+    pub(in crate::scenario::steps) fn place_of_setting(&self, name: &str) -> Place {
+        self.server.config.setting(name).map_or(&self.server.id.place, |setting| &setting.place).clone()
+    }
+
+    /// ` on redis-1` for a message, unless it is the only one of these.
+    pub(in crate::scenario::steps) fn among(&self, all: &[Self]) -> String {
+        if all.len() > 1 { format!(" on {}", self.name) } else { String::new() }
     }
 }
 
@@ -153,6 +172,25 @@ impl World {
             run.poll().await?;
         }
         Ok(run.deployment.endpoint(&run.master())?.database(database))
+    }
+
+    /// The master of each shard.
+    pub(in crate::scenario::steps) async fn every_master(&mut self) -> Step<Vec<Instance>> {
+        let run = self.run().await?;
+        if run.has_faults() {
+            run.poll().await?;
+        }
+        run.shard_masters().iter().map(|master| Instance::of(&run, master)).collect()
+    }
+
+    /// The master of the first shard, for a check that cannot ask the others.
+    pub(in crate::scenario::steps) async fn first_master(&mut self) -> Step<Instance> {
+        let mut masters = self.every_master().await?.into_iter();
+        let first = masters.next().ok_or_else(|| Failure::broken("no master accepts writes"))?;
+        for other in masters {
+            self.not_asked(format!("master {}", other.name), &format!("was not asked, only {}", first.name));
+        }
+        Ok(first)
     }
 
     /// Every Redis. Fails if one is missing, because nothing would be proven of it.

@@ -113,6 +113,12 @@ impl Listener {
         self.after.last().zip(self.before.last()).map_or(0, |(after, before)| after.restarts.saturating_sub(before.restarts))
     }
 
+    /// It ran before the fault, has failed since, and nothing restarts it. Whether it blocked or polled, it takes no more jobs.
+    fn fatal_exit(&self) -> Option<Listens> {
+        let was_up = self.obstacle.is_none() && self.before.last().is_some_and(|end| end.pods >= Pods::Running && end.restarts == 0);
+        self.final_result().filter(|result| was_up && matches!(result, Listens::Exits { exit_code } if *exit_code != 0))
+    }
+
     /// The result, if more samples cannot change it.
     pub(in crate::survival) fn final_result(&self) -> Option<Listens> {
         let (restarts, end) = (self.restarts(), self.after.last()?);
@@ -126,7 +132,7 @@ impl Listener {
 
 impl Listening {
     pub(crate) fn check(&self, listener: &Listener) -> Listens {
-        if let Some(result) = self.untestable(listener).or_else(|| listener.final_result()) {
+        if let Some(result) = listener.fatal_exit().or_else(|| self.untestable(listener)).or_else(|| listener.final_result()) {
             return result;
         }
         match last(&listener.after, STEADY_MS) {

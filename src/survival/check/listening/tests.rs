@@ -66,6 +66,22 @@ fn a_restart_counts_only_if_the_manifests_ask_for_it(#[case] restart: Restart, #
     assert_eq!(Listening::default().check(&listener).verdict(), Some(listens));
 }
 
+#[rstest]
+#[case::polls("pppppp", Restart::Never, 1, Some(false))]
+#[case::only_connected("......", Restart::Never, 1, Some(false))]
+#[case::is_restarted("......", Restart::OnFailure, 1, None)]
+#[case::has_finished("......", Restart::Never, 0, None)]
+#[case::never_started("dddddd", Restart::Never, 1, None)]
+fn a_workload_that_fails_for_good_need_not_have_blocked(
+    #[case] before: &str,
+    #[case] restart: Restart,
+    #[case] code: i32,
+    #[case] verdict: Option<bool>,
+) {
+    let listener = Listener { restart, last_exit: Some(code), ..listener(before, "dddddd") };
+    assert_eq!(Listening::default().check(&listener).verdict(), verdict);
+}
+
 #[test]
 fn each_recorded_verdict_agrees_with_a_real_job() {
     let mut seen = 0;

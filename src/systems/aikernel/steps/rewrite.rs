@@ -1,7 +1,7 @@
 //! Steps about the rewrite of the append-only file.
 
 use crate::{
-    scenario::steps::{Step, World},
+    scenario::steps::{Premise, Step, World},
     survival::traffic::Load,
 };
 use cucumber::{then, when};
@@ -12,12 +12,17 @@ const KEYS: u64 = 1000;
 const TIMES: u64 = 10;
 const VALUE: usize = 14_000;
 
+/// Whether an earlier step has made the file grow.
+#[derive(Default)]
+struct HasGrown(bool);
+
 /// Writes 1000 keys ten times over, 140 MB in all, so that the append-only file grows.
 #[when("the same keys are overwritten again and again")]
 async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
     for _ in 0..TIMES {
         world.load(0, Load::set("aikernel_{}", 0..KEYS, VALUE), KEYS).await?;
     }
+    world.state.get_mut::<HasGrown>().0 = true;
     Ok(())
 }
 
@@ -27,6 +32,7 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
 /// Fix otherwise: Lower `auto-aof-rewrite-min-size` or `auto-aof-rewrite-percentage`.
 #[then("the append-only file is rewritten without what is gone")]
 async fn the_file_is_rewritten(world: &mut World) -> Step {
+    world.premise(Premise::AtLeastOne("overwritten key"), world.state.get::<HasGrown>().0);
     let written = KEYS * TIMES * VALUE as u64;
     // What is written during the first rewrite, which begins at 64 MB, may be there still: less than a second one is worth.
     let most = written * 3 / 4;

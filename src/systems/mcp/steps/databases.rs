@@ -4,7 +4,7 @@ use super::tenants::missing_server;
 use crate::{
     manifest::{ObjectKey, Workload},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Premise, Step, World,
         phrase::rows,
         stage::services::{services, targets},
     },
@@ -50,6 +50,7 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
             failures.push(Failure::violated_at(place, seen).fixed_by(format!("Let the `targetPort` for {} be its `MCP_PORT`.", name.name)));
         }
     }
+    world.premise(Premise::AtLeastOne("row in the table"), !listed.is_empty());
     let mut users: BTreeMap<u64, String> = BTreeMap::new();
     for server in servers.iter().filter(|server| server.database.is_some() || server.ports.contains(&CALCULATOR)) {
         // Other ports, such as one for metrics, may be the same for all.
@@ -88,6 +89,7 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
 #[then("no other workload uses the database of a server")]
 async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
     let (set, servers, redis) = (world.stage.set()?, world.stage.databases()?, world.stage.redis()?.workload);
+    world.premise(Premise::AtLeastOne("server with a database number"), servers.iter().any(|server| server.database.is_some()));
     let is_known = |key: ObjectKey| {
         key == redis
             || servers

@@ -8,6 +8,8 @@ use crate::scenario::steps::{Failure, Step, World, stage::Stage};
 pub(in crate::scenario::steps) struct Derived {
     /// The variant that a failure may be due to.
     unconfirmed: Option<String>,
+    /// What it added, each in a word or two: `password`.
+    pub(in crate::scenario::steps) added: Vec<&'static str>,
     /// Redis has a certificate that the program generated.
     pub(in crate::scenario::steps) certificate: bool,
 }
@@ -41,7 +43,7 @@ impl World {
 
     /// The failure as the report shows it: no violation if a change of ours may have caused it.
     pub(in crate::scenario::steps) fn unless_derived(&self, failure: Failure) -> Failure {
-        let Derived { unconfirmed, certificate } = &self.stage.derived;
+        let Derived { unconfirmed, certificate, .. } = &self.stage.derived;
         let variant = unconfirmed
             .as_ref()
             .map(|name| format!("the variant {name} that was derived from the manifests does not work (add your own as overlays/{name})"));

@@ -74,6 +74,9 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     // A client that never asks Redis sees every change at once.
     let uncached = services.iter().zip(&all).filter(|(_, seen)| seen.hits == 0);
     Failure::all(uncached.map(|(service, _)| Failure::violated(format!("{service} had no answer from the cache"))))?;
+    for (service, _) in services.iter().zip(&all).filter(|(_, seen)| seen.latencies_ms.is_empty()) {
+        world.not_asked(format!("client {service}"), "reported no change");
+    }
     let within = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
     let words = format!(
         "{} clients saw {} changes: half of them within {} ms, 99 of 100 within {} ms, the last after {longest} ms",

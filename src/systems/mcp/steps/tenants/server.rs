@@ -160,9 +160,9 @@ impl Stage {
         })
     }
 
-    /// The servers that [`EACH`] stands for. The user's own come before our examples, and the two that the documents describe in detail
+    /// The servers that [`EACH`] stands for, and the others. The user's own come before our examples, and the two that the documents describe in detail
     /// before the third. If none can run, the first is returned, and starting it says why.
-    fn testable_servers(&self) -> Step<Vec<Server>> {
+    fn testable_servers(&self) -> Step<(Vec<Server>, Vec<Server>)> {
         let mut all = Vec::new();
         for (name, ..) in SERVERS {
             match self.find_server(name) {
@@ -175,13 +175,8 @@ impl Stage {
         let applied = self.applied()?;
         let lacks_image = |server: &Server| applied.without_program.iter().any(|without| without.owner == server.workload);
         let rank = |server: &Server| (lacks_image(server), server.is_example, server.kind == ServerKind::PdfGenerator);
-        let Some(best) = all.iter().map(rank).min() else { return self.find_server(SERVERS[0].0).map(|server| vec![server]) };
-        for server in all.extract_if(.., |server| rank(server) != best).filter(|server| server.kind != ServerKind::PdfGenerator) {
-            self.case.subject.remark(format!(
-                "the tenants of {server} are not tested: its image is not available; add it with `redis-conformance images load FILE`"
-            ));
-        }
-        Ok(all)
+        let Some(best) = all.iter().map(rank).min() else { return self.find_server(SERVERS[0].0).map(|server| (vec![server], Vec::new())) };
+        Ok(all.into_iter().partition(|server| rank(server) == best))
     }
 
     /// One pod only: another one could answer from its memory for a pod that has lost its tenants.
@@ -236,7 +231,14 @@ impl Stage {
 impl World {
     /// The servers that a step's name stands for. They are started at their first use, and answer when this returns.
     pub(super) async fn servers(&mut self, name: &str) -> Step<Vec<Server>> {
-        let mut servers = if name == EACH { self.stage.testable_servers()? } else { vec![self.stage.find_server(name)?] };
+        let (mut servers, others) =
+            if name == EACH { self.stage.testable_servers()? } else { (vec![self.stage.find_server(name)?], Vec::new()) };
+        for other in others.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
+            self.not_asked(
+                other.to_string(),
+                "is not tested: its image is not available; add it with `redis-conformance images load FILE`",
+            );
+        }
         for server in servers.iter().filter(|server| !self.state.get::<Register>().servers.contains_key(&server.name)) {
             if !server.is_example && self.state.get::<Register>().from_template.as_ref() == Some(&server.workload) {
                 let reason = "the template has a new server's manifests, but not its program";

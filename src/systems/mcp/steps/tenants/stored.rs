@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, Premise, Step, World},
     survival::traffic::{Called, Load},
     systems::mcp::workloads::SERVERS,
 };
@@ -239,6 +239,7 @@ async fn another_server_writes(world: &mut World, tenant: String, server: String
 /// Fix: In the server's code, load all keys with its own prefix at the start, and skip those that it cannot read.
 #[then(expr = "the {string} server has these {int} tenants and no other")]
 async fn the_server_has_these_tenants(world: &mut World, server: String, count: usize) -> Step {
+    world.premise(Premise::AtLeastOne("tenant"), count > 0);
     for server in world.servers(&server).await? {
         let of_server = world.state.get::<Register>().numbered.iter().filter(|(name, _)| *name == server.name);
         let tenants: Vec<String> = of_server.map(|(_, tenant)| tenant.clone()).collect();

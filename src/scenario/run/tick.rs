@@ -1,0 +1,53 @@
+//! Decides what a scenario has earned whose steps have all passed. A step asks a narrow question; these are about the whole run.
+
+use crate::{
+    scenario::{
+        case::{Case, Crash, DEPLOYS},
+        steps::{Failure, Step, World},
+    },
+    verdicts::{Qualifier, ScenarioResult, finding::Finding},
+};
+
+/// What a scenario passes with.
+#[derive(Debug, Default)]
+pub(super) struct Tick {
+    qualifiers: Vec<Qualifier>,
+    warnings: Vec<Finding>,
+    /// The crash of a container that was taken out. It fails the run all the same.
+    crash: Option<Crash>,
+}
+
+/// Asks the four questions. A failure means that there is no tick.
+pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
+    // Did the user's own manifests run?
+    let crash = world.stage.left_out_exporters().into_iter().next();
+    if let Some(Crash { cause, places, .. }) = crash.clone().filter(|_| case.is_tagged(DEPLOYS)) {
+        return Err(Failure::violated(&cause.text).standing_at(places).caused_by(cause));
+    }
+    let mut qualifiers = world.stage.changes();
+
+    // Did the premise occur?
+    if let Some(premise) = world.grounds.unmet.first() {
+        return Err(Failure::skipped(premise.reason()));
+    }
+
+    // Is the observation clean?
+    let warnings = Box::pin(world.warnings_of_run()).await.unwrap_or_else(|failure| {
+        world.not_asked("Redis after the last step".into(), &format!("could not be observed: {failure}"));
+        Vec::new()
+    });
+
+    // Was every member asked?
+    qualifiers.append(&mut world.grounds.not_asked);
+    Ok(Tick { qualifiers, warnings, crash })
+}
+
+impl Tick {
+    pub(super) fn add_to(self, result: &mut ScenarioResult) {
+        result.qualify(self.qualifiers);
+        result.findings.extend(self.warnings);
+        if let Some(crash) = self.crash {
+            (result.manifests, result.cause) = (crash.places, Some(crash.cause));
+        }
+    }
+}

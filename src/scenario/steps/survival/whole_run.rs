@@ -1,0 +1,77 @@
+//! Judges all that a scenario has observed by the checks and rules of `verify PATH`, whatever its steps asked for.
+
+use crate::{
+    rules,
+    scenario::steps::{Step, World},
+    survival::{
+        Severity,
+        check::check,
+        result::{Symptom, SymptomKind},
+        run::Plan,
+    },
+    verdicts::finding::{Basis, Finding},
+};
+use std::sync::Arc;
+
+impl World {
+    /// Completes the observation, and returns what it proves to be wrong. These are warnings: no step has failed by them.
+    pub(crate) async fn warnings_of_run(&mut self) -> Step<Vec<Finding>> {
+        // The last step of such a scenario is this judgement.
+        let is_judged = self.stage.case.tagged_event().is_some();
+        if is_judged || self.engine.run.is_none() {
+            return Ok(Vec::new());
+        }
+        let run = self.run().await?;
+        let allows_loss = self.grounds.allows_loss || self.grounds.data_was_deleted;
+        Box::pin(run.conclude(!allows_loss)).await?;
+        self.explain_crashes(&run).await?;
+        let observation = run.observation.borrow().clone();
+        self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+        let mut symptoms = check(&observation).symptoms;
+        symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss));
+
+        // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
+        let (applications, config) = (self.stage.applications()?, &run.plan.config);
+        let stated = self.stage.stated_use.or_else(|| config.stated_use(&run.plan.redis.server.id.workload));
+        let plan = Plan { usage: Arc::new(applications.usage(&run.plan.redis, stated, !config.all_findings)), ..run.plan.clone() };
+        let mut findings = self.diagnose(&plan, &observation, &symptoms).await.findings;
+        findings.retain(|finding| is_proven(finding, observation.stall.is_some()));
+        Ok(findings.into_iter().map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding }).collect())
+    }
+}
+
+/// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the latter.
+fn is_allowed_loss(symptom: &Symptom, scenario_allows_loss: bool) -> bool {
+    let is_loss = matches!(symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. });
+    is_loss && (scenario_allows_loss || symptom.severity == Severity::Warning)
+}
+
+/// Whether the run has shown it. A stall of the machine may have caused what no rule explains.
+fn is_proven(finding: &Finding, has_stalled: bool) -> bool {
+    let may_be_ours = finding.severity == Severity::Untested || has_stalled && rules::is_unexplained(finding);
+    finding.basis == Basis::Observed && !finding.is_hint && !may_be_ours
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::promised_and_lost(SymptomKind::Lost { shard: 0 }, Severity::Error, false, false)]
+    #[case::expected_by_a_step(SymptomKind::Lost { shard: 0 }, Severity::Error, true, true)]
+    #[case::allowed_by_the_settings(SymptomKind::Lost { shard: 0 }, Severity::Warning, false, true)]
+    #[case::no_loss(SymptomKind::ReadOnlyService { sample: 0 }, Severity::Warning, true, false)]
+    fn only_an_allowed_loss_is_clean(#[case] kind: SymptomKind, #[case] severity: Severity, #[case] by_step: bool, #[case] clean: bool) {
+        assert_eq!(is_allowed_loss(&Symptom { kind, severity, text: String::new() }, by_step), clean);
+    }
+
+    #[test]
+    fn a_prediction_a_hint_and_an_unknown_cause_after_a_stall_are_not_proven() {
+        let observed = Finding::warning("replica-cannot-log-in", String::new(), String::new(), None);
+        let unknown = Finding { id: crate::verdicts::CAUSE_UNKNOWN.into(), ..observed.clone() };
+        assert!(is_proven(&observed, true) && is_proven(&unknown, false) && !is_proven(&unknown, true));
+        assert!(!is_proven(&Finding { basis: Basis::Predicted, ..observed.clone() }, false));
+        assert!(!is_proven(&Finding { is_hint: true, ..observed }, false));
+    }
+}
