@@ -63,7 +63,7 @@ Feature: What AIKernel's services have of the cache
       Given Redis runs from the variant "catalog-api"
       And every client uses the cache
       And things change while every client reads them
-      When the master is killed
+      When the master is stopped
       Given another Redis is master within the time that the Sentinels' settings give
       Then every client reads from the cache again
       And every client sees each change within 5 seconds

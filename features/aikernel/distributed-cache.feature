@@ -53,16 +53,35 @@ Feature: Redis as the distributed cache of AIKernel
       And clients write to it again within that time
       And nothing is lost that the new master acknowledged
 
+      Examples:
+        | lost                        | fault   |
+        | the master's pod stays away | stopped |
+
+      @variant
+      Examples:
+        | lost                 | fault  |
+        | the master is frozen | frozen |
+
+    Scenario Outline: <restart>
+      The master may be back before the Sentinels miss it. Whichever Redis is master then must have the data.
+
+      Given Redis runs
+      And clients have written keys
+      And clients keep writing keys
+      When the master is <fault>
+      Then there is a master again within the time that the Sentinels' settings give
+      And clients write to it again within that time
+      And nothing is lost that the new master acknowledged
+
       @killed @demo
       Examples:
-        | lost                             | fault  |
+        | restart                          | fault  |
         | the master's container is killed | killed |
 
       @variant
       Examples:
-        | lost                                 | fault         |
+        | restart                              | fault         |
         | the master's container is terminated | terminated    |
-        | the master is frozen                 | frozen        |
         | the master's pod is deleted          | deleted       |
         | the master's pod is deleted by force | force-deleted |
 
@@ -70,9 +89,10 @@ Feature: Redis as the distributed cache of AIKernel
     Scenario: the new master dies as well, while the first one comes back
       Given Redis runs
       And clients keep writing keys
-      When the master is killed
+      When the master is stopped
       Then another Redis is master within the time that the Sentinels' settings give
-      When the fault lasts for 10 seconds
+      When the fault is healed
+      And the fault lasts for 10 seconds
       And the master is frozen
       Then another Redis is master within the time that the Sentinels' settings give
       And nothing is lost that the new master acknowledged
@@ -367,7 +387,7 @@ Feature: Redis as the distributed cache of AIKernel
       Given Redis has a certificate
       And Redis runs from the variant "tls"
       And clients keep writing keys
-      When the master is killed
+      When the master is stopped
       Then another Redis is master within the time that the Sentinels' settings give
       And clients write to it again within that time
       And nothing is lost that the new master acknowledged

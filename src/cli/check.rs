@@ -15,7 +15,7 @@ use crate::{
         applications::Applications,
         compose::Names,
         inventory::{Deployment, Kind, OnBuildError},
-        normal, partly_unknown, unknowable,
+        partly_unknown, unknowable,
     },
     report::{Listed, PREDICTED_FORMATS, Predicted, Style, evidence::Excerpts},
     rules,
@@ -141,9 +141,8 @@ fn check(deployment: Deployment, config: &Config, quotes_hints: bool, predicted:
     predicted.deployments.push(listed);
     let mut excerpts = Excerpts::default();
     for mut finding in findings {
-        let file = finding.place.as_ref().map_or_else(|| normal(candidate.path()), |place| normal(&place.file));
-        let mut waivers = config.accept.iter().filter(|entry| entry.path.as_ref().is_none_or(|below| file.starts_with(normal(below))));
-        if let Some(waiver) = waivers.find(|entry| entry.finding == finding.id) {
+        let file = finding.place.as_ref().map_or(candidate.path(), |place| place.file.as_path());
+        if let Some(waiver) = config.acceptance(&finding.id, file) {
             (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
         }
         (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);

@@ -168,7 +168,8 @@ impl Mutate {
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
         let of_selection = session.remarks();
-        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| self.what.selection().takes(mutant.guarantee) && self.takes(mutant));
+        let mut trials =
+            Trial::among(BUILT_INS, &session.subjects.all, |mutant| self.what.selection().takes(mutant.guarantee) && self.takes(mutant));
         // A team's id may equal that of a built-in guarantee.
         trials.retain(|trial| !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty());
         let own = self.own_cases(&session, &config);

@@ -177,7 +177,7 @@ impl Session {
     pub(super) fn verdict(&self, scenarios: Vec<ScenarioResult>) -> Verdict {
         let remarks =
             self.provider().remarks().iter().map(|remark| self.runner.store.redactor().text(remark)).chain(self.remarks()).collect();
-        Verdict { scenarios, remarks, interrupted: self.interrupted() }
+        Verdict { scenarios, remarks, interrupted: self.interrupted(), ..Verdict::default() }
     }
 
     /// The verdict for a caller that compares it: the scenarios by guarantee, and each remark with its kind.
@@ -221,7 +221,7 @@ impl Session {
     /// Where each system comes from. Call it before the scenarios run: files may change meanwhile.
     pub(super) fn origins(&self, what: &What) -> Vec<Origin> {
         let selection = what.selection();
-        self.subjects.all.iter().map(|subject| Origin::of(&subject.system, selection.shared_files())).collect()
+        self.subjects.all.iter().map(|subject| Origin::of(&subject.system, &subject.options, selection.shared_files())).collect()
     }
 
     /// Waits for what must be known before cases are tried.

@@ -23,7 +23,7 @@ use crate::{
     scenario::{
         case::{Case, OldManifests},
         protocol::{Comparison, Message, Request, TestFilter},
-        run::Keeping,
+        run::{Keeping, add_other_findings},
         selection::{Choice, Subjects},
     },
     verdicts::{Exit, ScenarioResult, Verdict, survival::Event},
@@ -31,7 +31,7 @@ use crate::{
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
 #[derive(Debug, Args)]
@@ -259,6 +259,13 @@ impl Verify {
         session.finish();
         let mut run = self
             .judge(arguments, &config, &session, &coverage, scenarios, |event| self.allows(event) && !plan.skipped_events.contains(&event));
+        // `cargo test` has a test for each guarantee, and none for the rest.
+        if !self.is_comparison() && self.tests().is_none() {
+            let is_system = |subject: &&_| cases.iter().any(|case| Arc::ptr_eq(&case.subject, subject) && !case.is_generic());
+            for subject in session.subjects.all.iter().filter(is_system) {
+                session.wait_for(add_other_findings(&mut run.verdict, subject, session.redactor(), run.limited_by.is_empty()));
+            }
+        }
         if self.from.is_some()
             && run.unmeasured.is_none()
             && self.takes_defaults()

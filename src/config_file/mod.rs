@@ -210,6 +210,12 @@ pub enum ConfigError {
 }
 
 impl Config {
+    /// The entry of `accept` for this rule in this file.
+    pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
+        let is_below = |path: &PathBuf| crate::manifest::normal(file).starts_with(crate::manifest::normal(path));
+        self.accept.iter().find(|entry| entry.finding == id && entry.path.as_ref().is_none_or(is_below))
+    }
+
     /// What the applications do with a Redis.
     pub(crate) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
         applications.usage(redis, self.stated_use(&redis.server.id.workload), !self.all_findings)

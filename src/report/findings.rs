@@ -72,7 +72,7 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     // The error of a guarantee is reported with it.
     if run.verdict.rows().next().is_none() {
         all.retain(|noted| !noted.is_error);
-        all.extend(of_rules(&run.verdict.build_errors(), |_| true));
+        all.extend(of_rules(&run.verdict.errors_without_guarantee(), |_| true));
     }
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !super::survival::has_event_table(guarantee));

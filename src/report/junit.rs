@@ -32,7 +32,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run)));
         report.add_test_suite(suite);
     }
-    for reported in run.verdict.build_errors() {
+    for reported in run.verdict.errors_without_guarantee() {
         let (mut suite, mut status) = (TestSuite::new(reported.system.as_str()), Status::non_success(Failure));
         status.set_type("violated").set_description(reported.finding.to_string());
         suite.add_test_case(case(&reported.system, &format!("{} builds", reported.finding.subject), status, &[]));

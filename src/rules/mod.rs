@@ -45,9 +45,9 @@ pub(crate) use causes::Exposure;
 pub(crate) use checks::check;
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
-pub(crate) use repairs::{advise_values, concerned, guard, repair};
+pub(crate) use repairs::{Shift, advise_values, concerned, guard, repair, repaired};
 pub(crate) use stand_ins::{Lack, StandIn};
-pub(crate) use start::repaired_build;
+pub(crate) use start::{repaired_build, repaired_in_copy};
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
 pub(crate) use workers::of_worker;
 
@@ -246,6 +246,12 @@ pub(crate) fn needs_no_run(id: &str) -> bool {
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
     let explanation = Explanation { subject, place, ..Explanation::default() }.fails(Source::Observed);
     Finding { text, ..Draft::new(&start::RULE, explanation).finish() }
+}
+
+/// The finding for a container that crash-loops, and that no observation has.
+pub(crate) fn crashed(subject: String, crash: &crate::verdicts::Cause, place: Option<Place>) -> Finding {
+    let explanation = Explanation { subject, place, why: crash.text.clone(), evidence: crash.last_words.clone(), ..Explanation::default() };
+    Draft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(Source::Observed)).finish()
 }
 
 fn unknown(context: &Context<'_>) -> Explanation {

@@ -76,7 +76,15 @@ fn accepted(object: &Object, refusal: &Refusal) -> Option<Value> {
 
 /// The error for manifests that build only in a repaired copy.
 pub(crate) fn repaired_build(BuildRepair { error, place, change, risk, .. }: &BuildRepair) -> Finding {
-    let text = format!("{error}. The other results are from a repaired copy; your files are unchanged.");
     let fix = Fix::advice(risk.map_or_else(|| change.clone(), |risk| format!("{change} {risk}")), risk.is_none());
-    Finding { fix: Some(fix), repaired_in_copy: true, ..super::failed_start(place.file.display().to_string(), text, Some(place.clone())) }
+    repaired_in_copy(Finding {
+        fix: Some(fix),
+        ..super::failed_start(place.file.display().to_string(), error.clone(), Some(place.clone()))
+    })
+}
+
+/// The same error, after which the run goes on with a repaired copy.
+pub(crate) fn repaired_in_copy(error: Finding) -> Finding {
+    let text = format!("{}. The other results are from a repaired copy; your files are unchanged.", error.text.trim_end_matches('.'));
+    Finding { text, events: Vec::new(), repaired_in_copy: true, ..error }
 }

@@ -2,6 +2,7 @@
 
 use super::{
     Error, Result,
+    fault::is_placeholder,
     login::{Access, Login},
     replies,
     view::{Member, Problem, Restarted, Sentinel, State, View},
@@ -106,7 +107,7 @@ impl Deployment {
             if !namespaces.contains_key(&workload.namespace) {
                 namespaces.insert(&workload.namespace, self.target.list("Pod", Some(&workload.namespace)).await?);
             }
-            for json in namespaces[&workload.namespace].iter().filter(|pod| is_of(pod, workload)) {
+            for json in namespaces[&workload.namespace].iter().filter(|pod| is_of(pod, workload) && !is_placeholder(pod)) {
                 members.push(self.member(server, self.remember(json)?));
             }
         }

@@ -2,7 +2,7 @@
 
 use super::{
     Reported, ScenarioResult, Verdict,
-    finding::{Finding, Fix},
+    finding::{Finding, Fix, Severity},
 };
 use crate::{
     manifest::Place,
@@ -46,9 +46,19 @@ impl ScenarioResult {
 }
 
 impl Verdict {
-    /// The build errors after which the run went on with a repaired copy. Each fails the run.
+    /// The errors after which the run went on with a repaired copy. Each fails the run.
     pub(crate) fn build_errors(&self) -> Vec<Reported> {
         self.findings().into_iter().filter(|reported| reported.finding.repaired_in_copy).collect()
+    }
+
+    /// The errors that no scenario reports. Each fails the run.
+    pub(crate) fn other_errors(&self) -> impl Iterator<Item = &Reported> {
+        self.other_findings.iter().filter(|reported| reported.finding.severity == Severity::Error)
+    }
+
+    /// The errors that reports cannot show with a guarantee.
+    pub(crate) fn errors_without_guarantee(&self) -> Vec<Reported> {
+        self.build_errors().into_iter().chain(self.other_errors().cloned()).collect()
     }
 
     /// Gives each citation its lines in the documents, and warns of the sections that are not found.

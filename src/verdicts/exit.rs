@@ -180,8 +180,10 @@ impl Verdict {
             }
         });
         let bypassed = self.bypassed_fault().map(|(_, cause)| cause.text.clone());
-        let repaired = (!self.build_errors().is_empty()).then(|| "the manifests do not build, so a repaired copy was tested".to_owned());
-        [repaired, violated, blocked, bypassed].into_iter().flatten().reduce(|first, next| format!("{first}; {next}"))
+        let repaired = (!self.build_errors().is_empty()).then(|| "the manifests do not deploy, so a repaired copy was tested".to_owned());
+        let others: BTreeSet<&str> = self.other_errors().map(|reported| reported.finding.id.as_str()).collect();
+        let others = (!others.is_empty()).then(|| format!("the manifests have errors: {}", Vec::from_iter(others).join(", ")));
+        [repaired, violated, blocked, bypassed, others].into_iter().flatten().reduce(|first, next| format!("{first}; {next}"))
     }
 
     /// What the first `untested` finding is about. The finding itself says why.

@@ -79,6 +79,11 @@ impl Finding {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
     }
 
+    /// Whether the same rule found both in the same object. A run and `check` may name different lines for one cause.
+    pub(crate) fn has_cause_of(&self, other: &Self) -> bool {
+        (&self.id, &self.subject) == (&other.id, &other.subject)
+    }
+
     /// Whether it is the cause, seen at another event, of the symptom that ends the evidence of `unknown`. Times and pods may differ.
     fn explains(&self, unknown: &Self) -> bool {
         let shape = |line: &String| line.replace(char::is_numeric, "");
@@ -213,6 +218,7 @@ impl Verdict {
                 }
             }
         }
+        all.extend(self.other_findings.iter().cloned());
         all.sort_by_key(|reported| Reverse(reported.finding.severity));
         all
     }

@@ -160,6 +160,9 @@ pub struct Verdict {
     /// The run was interrupted before everything selected had been tried.
     #[serde(default)]
     pub interrupted: bool,
+    /// What no scenario reports: the findings of `check`, and crashes behind another fault.
+    #[serde(skip)]
+    pub(crate) other_findings: Vec<Reported>,
 }
 
 impl Verdict {

@@ -96,7 +96,7 @@ spec:
           resources:
             requests:
               cpu: 100m
-              memory: 256Mi
+              memory: 512Mi
             limits:
               # Twice maxmemory: while the append-only file is rewritten, a child process copies the pages that change.
               memory: 1Gi

@@ -108,7 +108,7 @@ impl From<engine::Verdict> for Verdict {
 
 impl From<Verdict> for engine::Verdict {
     fn from(Verdict { scenarios, remarks, interrupted }: Verdict) -> Self {
-        Self { scenarios: scenarios.into_iter().map(Into::into).collect(), remarks, interrupted }
+        Self { scenarios: scenarios.into_iter().map(Into::into).collect(), remarks, interrupted, ..Self::default() }
     }
 }
 

@@ -177,6 +177,12 @@ fn texts_of(finding: &mut crate::verdicts::finding::Finding) -> impl Iterator<It
     finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
 }
 
+/// Gives a finding the line that it names, and takes secrets out of both.
+pub(crate) fn redact_finding(redactor: &Redactor, excerpts: &mut Excerpts, finding: &mut crate::verdicts::finding::Finding) {
+    finding.excerpt = finding.place.as_ref().and_then(|place| excerpts.read(place, redactor));
+    texts_of(finding).for_each(|text| *text = redactor.text(text));
+}
+
 /// Takes secrets out of what a report will show of a scenario.
 pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     let clean = |text: &str| redactor.text(text);
@@ -191,9 +197,9 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     let causes = result.cause.iter_mut().flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
     let mut excerpts = Excerpts::default();
     for finding in &mut result.findings {
-        finding.excerpt = finding.place.as_ref().and_then(|place| excerpts.read(place, redactor));
+        redact_finding(redactor, &mut excerpts, finding);
     }
-    for told in causes.chain(result.findings.iter_mut().flat_map(texts_of)).chain(&mut result.notes).chain(&mut result.retried) {
+    for told in causes.chain(&mut result.notes).chain(&mut result.retried) {
         *told = clean(told);
     }
     for qualifier in &mut result.qualifiers {

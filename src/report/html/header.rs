@@ -7,7 +7,7 @@ use super::{
     text::{prose, sentence},
 };
 use crate::{
-    manifest::{Revision, sources},
+    manifest::{LoadOptions, Revision, sources},
     plan::spec::System,
     report::{
         Extras, first_large,
@@ -34,7 +34,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// `supplied` are the files of `--with` and `--values`.
-    pub(crate) fn of<'p>(system: &System, supplied: impl Iterator<Item = &'p PathBuf>) -> Self {
+    pub(crate) fn of<'p>(system: &System, options: &LoadOptions, supplied: impl Iterator<Item = &'p PathBuf>) -> Self {
         let mut documents = Vec::new();
         for guarantee in system.documents.iter().flat_map(|feature| &feature.guarantees) {
             let title = guarantee.citation().and_then(|citation| citation.document);
@@ -45,7 +45,7 @@ impl Origin {
         let is_stored = system.manifests.is_dir() || system.manifests.is_file();
         let mut revision = None;
         if is_stored {
-            let mut files = sources(&system.manifests);
+            let mut files = sources(&system.manifests, options);
             files.extend(supplied.cloned());
             revision = Revision::of(&system.manifests, &files);
         }

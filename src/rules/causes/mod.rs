@@ -105,6 +105,8 @@ use crate::{
 pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
 
+pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE;
+
 /// The first rule that confirms a symptom explains it.
 pub(super) const RULES: &[Rule] = &[
     cluster_not_formed::RULE,

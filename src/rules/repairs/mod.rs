@@ -1,6 +1,7 @@
 //! Turns a finding into edits, and has the edits that several rules share.
 
 mod candidates;
+mod copy;
 pub(crate) mod guard;
 mod proposal;
 mod risk;
@@ -16,6 +17,7 @@ use crate::{
     rules::{Facts, Rule},
     verdicts::finding::Finding,
 };
+pub(crate) use copy::{Shift, repaired};
 pub(super) use proposal::add_cautions;
 use serde_json::{Value, json};
 pub(crate) use values::advise_values;

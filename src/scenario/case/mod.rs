@@ -2,6 +2,7 @@
 
 pub(crate) mod operators;
 mod sharing;
+mod starts;
 mod subject;
 
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
 };
 use async_trait::async_trait;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
+pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{Crash, FirstStart, OldManifests};
 pub use subject::{Rendered, Subject, Variant};
@@ -195,6 +197,12 @@ impl Case {
     /// Whether the scenario deploys one Redis with what it needs, and not the whole system.
     pub(crate) fn tests_one_redis(&self) -> bool {
         self.scenario.steps.iter().any(|step| step.value == "Redis runs with only what it needs")
+    }
+
+    /// Whether the first thing that the scenario does is to start Redis.
+    pub(crate) fn begins_with_start(&self) -> bool {
+        let first = self.scenario.steps.iter().map(|step| step.value.as_str()).find(|text| *text != "the rest is only recommended");
+        first.is_some_and(|text| text.starts_with("Redis runs") || text.starts_with("Redis ") && text.ends_with(" runs"))
     }
 
     /// Whether the scenario starts the applications of its Redis.

@@ -1,9 +1,10 @@
 //! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
 
+use super::starts::Starts;
 use crate::{
     config_file::Config,
     manifest::{
-        BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
+        BuildRepair, Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
         applications::{Applications, RunApplications, Workers},
         compose,
         inventory::{Candidate, OnBuildError},
@@ -11,8 +12,9 @@ use crate::{
         roles::ContainerId,
     },
     plan::spec::System,
+    rules,
     targets::WithoutProgram,
-    verdicts::{Cause, survival::Survival},
+    verdicts::{Cause, finding::Finding, survival::Survival},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -90,6 +92,8 @@ pub struct Subject {
     other_runtimes: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<Crash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
+    pub(crate) starts: Starts,
+    predictions: OnceCell<Vec<Finding>>,
     weight: OnceCell<usize>,
     needed: OnceCell<Needed>,
     applications: OnceCell<Arc<Applications>>,
@@ -140,6 +144,8 @@ impl Subject {
             other_runtimes: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
             first_starts: std::sync::Mutex::default(),
+            starts: Starts::default(),
+            predictions: OnceCell::new(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),
             applications: OnceCell::new(),
@@ -236,6 +242,15 @@ impl Subject {
         Arc::clone(self.applications.get_or_init(read).await)
     }
 
+    /// What `check` finds in the set that is applied; nothing if it cannot be read.
+    pub(crate) async fn predictions(&self) -> &[Finding] {
+        let predict = async || {
+            let (Ok(set), applications) = (self.manifests().await, self.applications().await) else { return Vec::new() };
+            rules::check(&Index::of(&set), &Roles::of(&set), |redis| self.config.usage(&applications, redis))
+        };
+        self.predictions.get_or_init(predict).await
+    }
+
     /// What Redis needs after an upgrade to the same manifests; `None` if that is [`Self::needed`].
     /// It is empty if a chart refuses: the event `upgrade` reports why.
     pub(crate) async fn upgraded(&self) -> Option<ManifestSet> {
@@ -326,6 +341,12 @@ impl Subject {
             self.take(path, loaded).await;
         }
         self.render(path).await
+    }
+
+    /// The errors that the copy of the manifests, on which scenarios run, does not have. Empty if they run on the user's own.
+    pub(crate) fn repaired_errors(&self) -> Vec<Finding> {
+        let of_start = self.starts.repaired_faults().into_iter().map(rules::repaired_in_copy);
+        self.build_repairs().iter().map(rules::repaired_build).chain(of_start).collect()
     }
 
     /// What was changed in a copy of the manifests to make them build.

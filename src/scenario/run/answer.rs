@@ -1,7 +1,6 @@
 //! Makes an answer of each violation: an error with the document's section, what was seen, the line and the change.
 
 use crate::{
-    rules,
     scenario::{
         case::{Case, DEPLOYS},
         steps::Advice,
@@ -14,10 +13,16 @@ use crate::{
 
 /// Completes the findings of a result. `advice` is that of the step that failed; a cause that a rule found comes first.
 pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Advice) {
-    let build_errors: Vec<Finding> = case.subject.build_repairs().iter().map(rules::repaired_build).collect();
-    if let Some(error) = build_errors.first().filter(|_| case.is_tagged(DEPLOYS) && result.outcome == Outcome::Passed) {
+    // The lines that a repair has added are not in the user's files.
+    let of_findings = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
+    for place in of_findings.chain(&mut result.manifests).chain(&mut advice.place) {
+        *place = case.subject.starts.original_place(place.clone());
+    }
+    let mut repaired = case.subject.repaired_errors();
+    if let Some(error) = repaired.first().filter(|_| case.is_tagged(DEPLOYS) && result.outcome == Outcome::Passed) {
+        let verb = if case.subject.build_repairs().is_empty() { "starts" } else { "builds" };
         let step = result.steps.first().map(|step| step.text.clone()).unwrap_or_default();
-        result.outcome = Outcome::Failed { step, message: "only a repaired copy of the manifests builds".into() };
+        result.outcome = Outcome::Failed { step, message: format!("only a repaired copy of the manifests {verb}") };
         (result.cause, result.manifests) = (None, Vec::from_iter(error.place.clone()));
         advice = Advice { fix: error.fix.clone(), place: error.place.clone() };
     }
@@ -33,7 +38,9 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
         let mut guarantees = case.subject.system.documents.iter().flat_map(|feature| &feature.guarantees);
         finding.citation = guarantees.find(|guarantee| guarantee.id == case.guarantee).and_then(|own| own.citation().map(Box::new));
     }
-    result.findings.extend(build_errors);
+    // A repair that did not help leaves its fault as the cause.
+    repaired.retain(|error| !result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place));
+    result.findings.extend(repaired);
     withdraw_if_blocked(case, result);
 }
 

@@ -27,6 +27,10 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
         if case.subject.crashes().iter().any(|crash| result.cause.as_ref().is_some_and(|cause| cause.text == crash.cause.text)) {
             return !case.is_tagged(METRICS);
         }
+        // A runbook applies the user's own files, and a variant may fail before the repair is known.
+        if case.subject.starts.repaired_faults().iter().any(|fault| result.causes().any(|cause| cause.has_cause_of(fault))) {
+            return true;
+        }
         let precondition = last_step(case, result).filter(|step| step.ty == StepType::Given);
         // A variant that fails for one guarantee alone is what that guarantee is about.
         precondition.is_some_and(|step| !step.value.starts_with("Redis runs "))

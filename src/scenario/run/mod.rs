@@ -4,8 +4,10 @@
 
 mod answer;
 mod blocking;
+mod files;
 mod keeping;
 mod mistakes;
+mod other_findings;
 mod side_checks;
 mod tick;
 mod trial;
@@ -28,6 +30,7 @@ use cucumber::{World as _, gherkin::StepType, step::Collection};
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
 pub(crate) use mistakes::Challenge;
+pub(crate) use other_findings::add_other_findings;
 pub(crate) use side_checks::mark_untried;
 use std::{
     any::Any,
@@ -68,11 +71,11 @@ pub struct Runner {
     pub calm: Duration,
 }
 
-/// One run of a case. A case runs again at most once without an exporter that crashes, and once after a stall.
+/// One run of a case. A case runs again without an exporter that crashes, on a repaired copy, and once after a stall.
 #[derive(Clone)]
 struct Attempt {
     index: usize,
-    number: u32,
+    number: usize,
     /// Why an earlier attempt gave no verdict.
     stalled: Option<String>,
 }
@@ -87,6 +90,7 @@ impl Runner {
         let mut open: Vec<Attempt> = (0..cases.len()).map(|index| Attempt { index, number: 1, stalled: None }).collect();
         while !open.is_empty() {
             let attempts = std::mem::take(&mut open);
+            cases.iter().for_each(|case| case.subject.starts.adopt_repairs());
             for (result, attempt) in self.round(cases, &attempts, finished).await.into_iter().zip(attempts) {
                 match result {
                     Ok(result) => results.push((attempt.index, result)),
@@ -163,7 +167,8 @@ impl Runner {
             }
         };
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
-        let (mut outcome, begun, mut failure) = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let ended = within_scenario(self.steps(index, case, steps, &mut world)).await;
+        let (mut outcome, begun, mut failure) = within_scenario(files::judge(case, steps, &mut world, ended)).await;
         let mut tick = Tick::default();
         if outcome == Outcome::Passed {
             match self.tick(index, case, &mut world).await {
@@ -180,7 +185,10 @@ impl Runner {
             Outcome::Broken { message, .. } if attempt.stalled.is_none() && is_due_to(Circumstance::Stall) => Some(message.clone()),
             _ => None,
         };
-        let again = stalled.is_some() || failure.is_some() && world.has_crashing_exporter().await && attempt.number == 1;
+        // Each copy shows anew which exporters crash.
+        let is_first_of_copy = attempt.number <= 1 + 2 * case.subject.starts.repaired_faults().len();
+        let awaits_repair = world.awaits_repair();
+        let again = stalled.is_some() || awaits_repair || failure.is_some() && world.has_crashing_exporter().await && is_first_of_copy;
         tokio::select! {
             () = world.gather() => {}
             () = self.cancel.cancelled().then(|()| pause(LAST_EVIDENCE)) => {}
@@ -227,9 +235,13 @@ impl Runner {
             result.outcome = Outcome::Broken { step: "writing the evidence".into(), message: format!("{:#}", anyhow::Error::from(error)) };
         }
         if again {
-            let why = if stalled.is_some() { "after a stall" } else { "without the exporter that crashes" };
+            let why = match stalled {
+                Some(_) => "after a stall",
+                None if awaits_repair => "on a repaired copy",
+                None => "without the exporter that crashes",
+            };
             self.emit(Event::StepStarted { index, text: format!("waits to run again {why}") });
-            return Err(Attempt { index, number: attempt.number + 1, stalled });
+            return Err(Attempt { index, number: attempt.number + 1, stalled: stalled.or_else(|| attempt.stalled.clone()) });
         }
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         if stays {

@@ -53,6 +53,7 @@ impl Selection {
             subject
                 .take(path, Candidate::named(path, options).load(options).await.repaired(self.on_build_error, options).await.loaded)
                 .await;
+            subject.starts.allow_repairs();
         }
         let paths: Vec<PathBuf> = of_paths.iter().map(|(system, _)| system.manifests.clone()).collect();
         let inventory = Inventory::load(&paths, self.on_build_error, options).await.map_err(problem_of)?;

@@ -9,7 +9,10 @@ use crate::{
     scenario::{
         case::Case,
         steps::{
- Failure, World, phrase::{Change, doc_comment, split}, traits::Traits},
+            Failure, World,
+            phrase::{Change, doc_comment, split},
+            traits::Traits,
+        },
     },
     verdicts::finding::{Finding, Fix},
 };
@@ -129,7 +132,7 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
 
     #[test]
     fn every_condition_is_known_and_no_general_change_speaks_of_what_a_redis_may_lack() {
-        for phrase in phrases() {
+        for phrase in phrases(crate::systems::BUILT_INS) {
             let path = phrase.place.file.to_str().expect("a path").to_owned().leak();
             let location = Location { path, line: u32::try_from(phrase.place.line).expect("a line"), column: 0 };
             for Change { conditions, fix } in split(doc_comment(location)).1 {

@@ -279,11 +279,12 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     Failure::all(failures).map_err(|failure| failure.unless(doubt))?;
     let is_client_scraped = scrapes_more_than(world.stage.set()?.as_ref(), &world.stage.exporters()?[0]);
     for (who, _, selector) in elsewhere.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))) {
-        let why = match (world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())), is_client_scraped) {
-            (true, true) => continue,
-            (true, false) => "no ServiceMonitor or PodMonitor of the manifests scrapes",
-            (false, _) => "nothing in this run publishes",
-        };
+        let why =
+            match (world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())), is_client_scraped) {
+                (true, true) => continue,
+                (true, false) => "no ServiceMonitor or PodMonitor of the manifests scrapes",
+                (false, _) => "nothing in this run publishes",
+            };
         world.not_asked(who.clone(), &format!("reads {}, which {why}", selector.name()));
     }
     world.stage.note(format!("{} selectors find their series", here.len()));
@@ -295,8 +296,11 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
 async fn the_client_is_scraped(world: &mut World) -> Step {
     let (set, rules) = (world.stage.set()?, world.stage.rules()?);
-    let reads_client =
-        |rule: &&Rule| rule.selectors.iter().any(|selector| world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())));
+    let reads_client = |rule: &&Rule| {
+        rule.selectors
+            .iter()
+            .any(|selector| world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())))
+    };
     let readers: Vec<&Rule> = rules.iter().filter(reads_client).collect();
     if readers.is_empty() || scrapes_more_than(&set, &world.stage.exporters()?[0]) {
         return Ok(());
@@ -362,7 +366,12 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 /// Fix: Move the threshold in the alert's `expr`, so that it is false at {1} {2}.
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
-    let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measure.parse::<Measure>().map_err(Failure::broken)?, value.into());
+    let course = Course::constant(
+        world.stage.built_ins(),
+        &world.stage.targets()?,
+        measure.parse::<Measure>().map_err(Failure::broken)?,
+        value.into(),
+    );
     let is_watched = world.stage.rules()?.iter().any(|rule| course.series().any(|series| rule.reads(series)));
     world.premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
     let change = |alert: &Rule| format!("Move the threshold in the `expr` of {}, so that it is false at {value} {measure}.", alert.name);
@@ -373,7 +382,12 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step 
 /// Fix: Write an alert whose `expr` is true at {2} {3}, with a `for` below {1}m.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
-    let course = Course::changing(world.stage.built_ins(), &world.stage.targets()?, measure.parse::<Measure>().map_err(Failure::broken)?, value.into());
+    let course = Course::changing(
+        world.stage.built_ins(),
+        &world.stage.targets()?,
+        measure.parse::<Measure>().map_err(Failure::broken)?,
+        value.into(),
+    );
     world.stage.an_alert_fires(&course, &format!("{value} {measure}"), Duration::from_mins(within.into())).await
 }
 

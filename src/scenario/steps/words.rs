@@ -65,6 +65,7 @@ one_of!(Fault(FaultKind) = "fault" {
     "deleted" => FaultKind::Delete,
     "force-deleted" => FaultKind::ForceDelete,
     "frozen" => FaultKind::Freeze,
+    "stopped" => FaultKind::Stop,
     "isolated" => FaultKind::Isolate,
 });
 

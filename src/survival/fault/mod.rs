@@ -1,6 +1,7 @@
 //! Breaks things on purpose through the target's verbs, with proof that each fault happened; it judges no guarantee.
 
 mod links;
+mod replacement;
 
 use crate::{
     base::wait::{Look, TimedOut, Until},
@@ -9,6 +10,7 @@ use crate::{
     targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
 };
 pub use links::{Canary, cut_off, reconnect};
+pub(crate) use replacement::{Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement};
 use serde_json::{Value, json};
 use std::time::Duration;
 

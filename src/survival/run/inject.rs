@@ -1,6 +1,6 @@
 //! Injects one fault on its victims, with proof that it happened, and heals the faults that do not heal by themselves.
 
-use super::Run;
+use super::{Run, stop::Barrier};
 use crate::{
     survival::{
         Error, Event, Result, fault,
@@ -39,6 +39,8 @@ pub(crate) enum FaultKind {
     Delete,
     ForceDelete,
     Freeze,
+    /// The whole pod, which stays away.
+    Stop,
     /// From the other Redis and Sentinel pods.
     Isolate,
     /// From all pods, clients included.
@@ -54,7 +56,7 @@ impl FaultKind {
             Self::Kill | Self::Freeze => Event::ContainerKilled,
             Self::Terminate => Event::ContainerTerminated,
             Self::Delete => Event::PodDeleted,
-            Self::ForceDelete => Event::PodForceDeleted,
+            Self::ForceDelete | Self::Stop => Event::PodForceDeleted,
             Self::Isolate | Self::Disconnect => Event::MasterIsolated,
             Self::DrainNode => Event::NodeDrained,
             Self::LoseNode => Event::NodeLost,
@@ -75,6 +77,7 @@ pub(super) enum Lasting {
     Cut(Vec<Link>, Loss, Option<Box<Witness>>),
     Cordoned(String),
     Stopped(String),
+    Away(Barrier),
 }
 
 /// Sends PING from within a container. A refusal is an answer; only silence is none.
@@ -147,6 +150,7 @@ impl Run {
                 containers.into_iter().for_each(|container| self.hold(victims, Lasting::Frozen(container)));
                 Ok(())
             }
+            FaultKind::Stop => Box::pin(self.stop(victims, first)).await,
             FaultKind::Isolate => {
                 let (peer, links) = self.links_to_peers(first).ok_or_else(|| Error::Untested(format!("{} has no peer", first.pod)))?;
                 self.begin_fault(victims, "is isolated");
@@ -243,7 +247,7 @@ impl Run {
         Ok(if is_silent { Canary::Lost(reply.to_string()) } else { Canary::Heard(reply.to_string()) })
     }
 
-    fn hold(&self, victims: &[Member], fault: Lasting) {
+    pub(super) fn hold(&self, victims: &[Member], fault: Lasting) {
         self.lasting.borrow_mut().push((victims.to_vec(), fault));
     }
 
@@ -273,11 +277,11 @@ impl Run {
         let faults: Vec<_> = self.lasting.borrow_mut().extract_if(.., |(_, fault)| is_meant(fault)).collect();
         if faults.is_empty() {
             return Err(Error::Undecided(
-                "there is no such fault to heal: only a freeze, cut links, and a drained or lost node last".into(),
+                "there is no such fault to heal: only a freeze, a stop, cut links, and a drained or lost node last".into(),
             ));
         }
         let target = self.target();
-        for (_, fault) in faults.into_iter().rev() {
+        for (victims, fault) in faults.into_iter().rev() {
             match fault {
                 // A liveness probe may have replaced the frozen process.
                 Lasting::Frozen(container) => match target.is_frozen(&container).await {
@@ -291,6 +295,7 @@ impl Run {
                 Lasting::Cut(links, _, None) => self.during(target.heal(&links)).await?,
                 Lasting::Cordoned(node) => fault::uncordon_node(target, &node).await?,
                 Lasting::Stopped(node) => self.during(fault::return_node(target, &node, NODE_MONITOR)).await?,
+                Lasting::Away(barrier) => Box::pin(self.lift_barrier(&victims, barrier)).await?,
             }
         }
         self.observation.borrow_mut().after = None;

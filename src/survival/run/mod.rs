@@ -24,6 +24,7 @@ mod samples;
 mod scenario;
 mod shards;
 mod stall;
+mod stop;
 mod upgrade;
 mod writer;
 

@@ -51,6 +51,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "another Redis is master within", message: "most Sentinels to name another master" },
     },
     Mutant {
+        name: "master-returns-empty",
+        guarantee: "HA-4",
+        what: "a master that restarts deletes its files and stays master",
+        change: Change::Objects(|all| {
+            file(all, "redis-scripts", "start-redis", "may_lead() {", "may_lead() {\n  rm -rf /data/appendonlydir /data/dump.rdb; return")
+        }),
+        killer: Killer { step: "nothing is lost that the new master acknowledged", message: "that the replicas had before the fault" },
+    },
+    Mutant {
         name: "sentinels-that-do-not-know-each-other",
         guarantee: "HA-5",
         what: "all Sentinels have the same id, and one is enough",

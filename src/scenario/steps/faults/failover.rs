@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World, survival::unless_stalled, words},
+    scenario::steps::{Failure, Premise, Step, World, survival::unless_stalled, words},
     survival::{
         run::{FaultKind, Run, Victim},
         topology::election_ms,
@@ -90,6 +90,14 @@ impl World {
         }
     }
 
+    /// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it restarts before they miss it.
+    async fn await_any_master(&mut self) -> Step {
+        // The leader sees by its INFO of every second that the replicas follow.
+        let (limit, down_after) = (self.failover_limit().await? + ELECTION, self.down_after().await?);
+        self.recovery_is_due(self.fault_began()?, limit, "the Sentinels' settings", self.stage.place_of_monitor());
+        self.await_new_master(limit, Some(down_after)).await
+    }
+
     /// Fails if another Redis is made master within this time.
     async fn master_stays(&mut self, time: Duration) -> Step {
         let run = self.run().await?;
@@ -165,16 +173,25 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
     world.await_new_master(limit.0, None).await
 }
 
-/// Most Sentinels must name a new master in time, by their settings. A master that restarts within `down-after-milliseconds` may stay.
+/// Most Sentinels must name a new master in time, by their settings. A master that is back before they miss it tests nothing: use `stopped`.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 /// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
 #[given("another Redis is master within the time that the Sentinels' settings give")]
 #[then("another Redis is master within the time that the Sentinels' settings give")]
 async fn another_is_master(world: &mut World) -> Step {
-    // The leader sees by its INFO of every second that the replicas follow.
-    let (limit, down_after) = (world.failover_limit().await? + ELECTION, world.down_after().await?);
-    world.recovery_is_due(world.fault_began()?, limit, "the Sentinels' settings", world.stage.place_of_monitor());
-    world.await_new_master(limit, Some(down_after)).await
+    world.await_any_master().await?;
+    let run = world.run().await?;
+    let old = old_master(&run)?;
+    world.premise(Premise::Failover, successor(&run, &run.view(), &old).is_some());
+    Ok(())
+}
+
+/// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds` and stays master.
+/// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
+/// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
+#[then("there is a master again within the time that the Sentinels' settings give")]
+async fn there_is_a_master_again(world: &mut World) -> Step {
+    world.await_any_master().await
 }
 
 /// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
@@ -253,6 +270,10 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let of_others: usize = comparison.missed_of.iter().filter(|(run_id, _)| !old.contains(run_id)).map(|(_, missed)| missed).sum();
     if of_others > 0 || comparison.phantom > 0 {
         return Err(world.lost(&run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}")).await);
+    }
+    let (earlier, _) = run.observation.borrow().loss();
+    if earlier > 0 {
+        return Err(world.lost(&run, format!("{earlier} writes are lost that the replicas had before the fault: {comparison}")).await);
     }
     // A lost master takes with it what no replica had yet, and nothing from before.
     let alone = alone_at_most(&run);

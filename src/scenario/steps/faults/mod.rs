@@ -74,7 +74,9 @@ impl World {
             Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
             Ok(run.update_fault(|fault| fault.outlived_grace))
         };
-        if self.inject_with(Some(kind.event()), inject).await? {
+        // A Compose service that is stopped keeps its container.
+        let like = if kind == FaultKind::Stop && self.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
+        if self.inject_with(Some(like.event()), inject).await? {
             self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
         }
         let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !self.stage.case.is_built_in();
@@ -150,7 +152,7 @@ impl World {
     }
 }
 
-/// Injects the fault and waits for proof that it happened. A freeze and an isolation last until they are healed.
+/// Injects the fault and waits for proof that it happened. A victim that is frozen, stopped or isolated stays so until it is healed.
 #[when(expr = "{victim} is {fault}")]
 async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
     let is_total = (victim.0, fault.0) == (Victim::Redis, FaultKind::Isolate);
@@ -177,7 +179,7 @@ async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
     Ok(world.run().await?.pass(time.0).await?)
 }
 
-/// Ends every fault that lasts: frozen processes continue, the network works, and nodes come back.
+/// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods and nodes come back.
 #[when("the fault is healed")]
 async fn the_fault_is_healed(world: &mut World) -> Step {
     world.heal().await

@@ -2,10 +2,11 @@
 
 use crate::{
     base::wait::Look,
-    manifest::{ManifestSet, Quantity, roles},
+    manifest::{ManifestSet, Place, Quantity, roles},
     scenario::steps::{
         Failure, Step, World,
         stage::{
+            Stage,
             live::{container_in, pods_of, restarts},
             variants::edit::{Program, add_options},
             workload::Redis,
@@ -155,22 +156,46 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
 /// Fix otherwise: Raise the memory limit to at least 1.5 times `maxmemory`.
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
-    let (set, masters) = (world.stage.set()?, world.every_master().await?);
+    let redis = world.stage.redis()?.role;
+    if let Some(written) = redis.maxmemory().filter(|_| world.stage.reads_only_files) {
+        return world.stage.memory_limit(&redis.server.id, "")?.map_or(Ok(()), |limit| limit.is_above(written, ""));
+    }
+    let (masters, mut failures) = (world.every_master().await?, Vec::new());
     for master in &masters {
-        let (id, on) = (&master.server.id, master.among(&masters));
-        let object = set.get(&id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
-        let pointer = format!("{}/resources/limits/memory", id.pointer);
-        let Some(limit) = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units) else {
-            world.stage.note(format!("the container has no memory limit{on}"));
-            continue;
-        };
-        let most = world.setting_at(&master.endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes).unwrap_or(0);
-        if !(1..limit).contains(&most) {
-            let seen = format!("maxmemory is {most}{on}, and the container's limit is {limit} bytes");
-            return Err(Failure::violated_at(object.place_of(&pointer), seen));
+        let on = master.among(&masters);
+        let Some(limit) = world.stage.memory_limit(&master.server.id, &on)? else { continue };
+        let maxmemory = world.setting_at(&master.endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes);
+        failures.extend(limit.is_above(maxmemory, &on).err());
+    }
+    Failure::all(failures)
+}
+
+struct MemoryLimit {
+    bytes: u64,
+    place: Place,
+}
+
+impl MemoryLimit {
+    fn is_above(self, maxmemory: Option<u64>, on: &str) -> Step {
+        let Self { bytes, place } = self;
+        match maxmemory.unwrap_or(0) {
+            most if (1..bytes).contains(&most) => Ok(()),
+            most => Err(Failure::violated_at(place, format!("maxmemory is {most}{on}, and the container's memory limit is {bytes} bytes"))),
         }
     }
-    Ok(())
+}
+
+impl Stage {
+    /// Notes it if the container has none.
+    fn memory_limit(&mut self, id: &roles::ContainerId, on: &str) -> Step<Option<MemoryLimit>> {
+        let (set, pointer) = (self.set()?, format!("{}/resources/limits/memory", id.pointer));
+        let object = set.get(&id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
+        let bytes = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units);
+        if bytes.is_none() {
+            self.note(format!("the container has no memory limit{on}"));
+        }
+        Ok(bytes.map(|bytes| MemoryLimit { bytes, place: object.place_of(&pointer) }))
+    }
 }
 
 /// One of the `save` rules of each running master must fire by then. It may have other rules too.

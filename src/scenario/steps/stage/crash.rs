@@ -131,7 +131,7 @@ impl Stage {
     }
 
     /// Whether a container runs beside Redis or Sentinel, which start without it.
-    fn is_sidecar(&self, object: &Object, name: &str) -> bool {
+    pub(super) fn is_sidecar(&self, object: &Object, name: &str) -> bool {
         let is_server =
             self.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == object.key() && server.id.name == name));
         !is_server

@@ -16,6 +16,7 @@ mod exporters;
 mod places;
 mod sets;
 mod stand_ins;
+mod start;
 
 use crate::{
     base::wait::{Look, Until},
@@ -64,6 +65,9 @@ pub(crate) struct Stage {
     pub(in crate::scenario::steps) mutated: bool,
     /// The set holds only what Redis needs, and has a stand-in for all that is in no file.
     is_complete: bool,
+    has_failed_to_start: bool,
+    /// Redis did not start, and the remaining checks have only the manifests.
+    pub(in crate::scenario::steps) reads_only_files: bool,
     /// The objects that were left out because the API server refuses them.
     pub(super) refused: Vec<crate::targets::Refusal>,
     /// A storage class that this scenario must not have.
@@ -92,6 +96,8 @@ impl Stage {
             applied: None,
             mutated: false,
             is_complete: false,
+            has_failed_to_start: false,
+            reads_only_files: false,
             refused: Vec::new(),
             absent_class: None,
             copy: None,
@@ -132,7 +138,7 @@ impl Stage {
 
     /// Where the scenario runs, once it runs anywhere.
     pub(in crate::scenario::steps) fn standing(&self) -> Option<&Arc<dyn Target>> {
-        self.target.as_ref()
+        self.target.as_ref().filter(|_| !self.reads_only_files)
     }
 
     /// The timeout for what neither the manifests nor the document limit.
@@ -171,6 +177,9 @@ impl Stage {
 
     /// Where it runs, made at the first call.
     pub(crate) async fn target(&mut self) -> Step<Arc<dyn Target>> {
+        if self.reads_only_files {
+            return Err(Failure::broken("Redis did not start"));
+        }
         if let Some(target) = &self.target {
             return Ok(Arc::clone(target));
         }

@@ -27,7 +27,7 @@ impl Stage {
     /// Takes the set of that name, `.` being the system's own, changes it if the case is a mutant's, and keeps it with its stand-ins.
     pub(crate) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
-        let written = self.mutate(set)?;
+        let written = self.mutate(self.case.subject.starts.repaired(set))?;
         let written = self.with_image_volumes(written).await?;
         let set = self.with_stand_ins(&written).await?;
         if name == "." {

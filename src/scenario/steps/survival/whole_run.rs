@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_prediction_a_hint_and_an_unknown_cause_after_a_stall_are_not_proven() {
         let observed = Finding::warning("replica-cannot-log-in", String::new(), String::new(), None);
-        let unknown = Finding { id: crate::verdicts::CAUSE_UNKNOWN.into(), ..observed.clone() };
+        let unknown = Finding { id: crate::verdicts::rule_ids::CAUSE_UNKNOWN.into(), ..observed.clone() };
         assert!(is_proven(&observed, true) && is_proven(&unknown, false) && !is_proven(&unknown, true));
         assert!(!is_proven(&Finding { basis: Basis::Predicted, ..observed.clone() }, false));
         assert!(!is_proven(&Finding { is_hint: true, ..observed }, false));

@@ -108,6 +108,13 @@ impl World {
 
     /// Waits until every Redis pod is ready and Redis answers through its Service; by default for as long as the manifests allow.
     pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
+        if self.engine.run.is_some() {
+            return self.await_ready(limit).await;
+        }
+        Box::pin(self.first_start_by(async move |world: &mut Self| world.await_ready(limit).await)).await
+    }
+
+    async fn await_ready(&mut self, limit: Option<Duration>) -> Step {
         let (began, limit) = (Instant::now(), limit.map_or_else(|| self.stage.start_limit(), Ok)?);
         let run = if self.engine.run.is_some() { self.run().await? } else { Box::pin(self.start(Some(limit))).await? };
         let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;

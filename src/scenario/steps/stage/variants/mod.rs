@@ -6,8 +6,10 @@ pub(crate) mod edit;
 
 use crate::{
     manifest::{ManifestSet, Roles, json},
-    plan::mutants::change::{self, NO_PERSISTENCE, SINGLE},
-    plan::built_in::BuiltIns,
+    plan::{
+        built_in::BuiltIns,
+        mutants::change::{self, NO_PERSISTENCE, SINGLE},
+    },
     scenario::steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
@@ -166,8 +168,7 @@ impl Stage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::systems::BUILT_INS;
-    use crate::manifest::roles::Volume;
+    use crate::{manifest::roles::Volume, systems::BUILT_INS};
 
     /// Redis with a claim for backups before the one for its data.
     const TWO_CLAIMS: &str = "apiVersion: v1

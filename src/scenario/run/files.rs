@@ -1,0 +1,64 @@
+//! Judges what the files decide, although Redis did not start.
+
+use crate::{
+    rules,
+    scenario::{
+        case::Case,
+        steps::{Failure, World, fix_of_step},
+    },
+    verdicts::{Outcome, StepResult, step_and_message},
+};
+use cucumber::{gherkin::StepType, step::Collection};
+use futures::FutureExt as _;
+use std::{panic::AssertUnwindSafe, time::Duration};
+
+/// How the steps of a scenario ended, and those that began.
+type Ended = (Outcome, Vec<StepResult>, Option<Failure>);
+
+/// After a failed start, runs the checks that follow it without the target. The first one that the files violate ends the scenario instead.
+pub(super) async fn judge(case: &Case, steps: &Collection<World>, world: &mut World, ended: Ended) -> Ended {
+    let (outcome @ Outcome::Failed { .. }, begun, Some(start)) = &ended else { return ended };
+    if !world.has_only_files() || case.mutant.is_some() {
+        return ended;
+    }
+    let mut begun = begun.clone();
+    world.read_only_files(true);
+    let violation = first_violation(case, steps, world, &mut begun).await;
+    world.read_only_files(false);
+    let Some((text, violation)) = violation else { return ended };
+    // This may be the only scenario that saw the start fail.
+    let mut errors = start.findings().to_vec();
+    if errors.is_empty() {
+        let seen = step_and_message(outcome).1.to_owned();
+        errors.push(rules::failed_start(case.subject.system.name.clone(), seen, start.places().first().cloned()));
+    }
+    for error in errors {
+        case.subject.starts.record_error(error, start.cause().cloned());
+    }
+    (violation.clone().at(text), begun, Some(violation))
+}
+
+async fn first_violation(
+    case: &Case,
+    steps: &Collection<World>,
+    world: &mut World,
+    begun: &mut Vec<StepResult>,
+) -> Option<(String, Failure)> {
+    // Any other step may change what the checks after it are about.
+    for step in case.scenario.steps.iter().skip(begun.len()).take_while(|step| step.ty == StepType::Then) {
+        let (function, _, location, context) = steps.find(step).ok().flatten()?;
+        let (text, fix) =
+            (format!("{} {}", step.keyword.trim(), step.value), location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default());
+        begun.push(StepResult { text: text.clone(), took: Duration::ZERO });
+        if AssertUnwindSafe(function(world, context)).catch_unwind().await.is_ok() {
+            continue;
+        }
+        let failure = world.explained(Failure::take()?).or_fixed_by(world.fitting(&fix));
+        if failure.is_violation()
+            && let Err(failure) = world.warn_if_recommended(failure)
+        {
+            return Some((text, failure));
+        }
+    }
+    None
+}

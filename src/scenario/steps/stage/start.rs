@@ -1,0 +1,191 @@
+//! Shares what the first start of a scenario came to with the others: a certain failure is awaited once, and its repair is tried next.
+
+use crate::{
+    base::{wait, wait::Poll},
+    manifest::{ManifestSet, Workload, json::every_text, roles::ContainerId},
+    rules,
+    scenario::{
+        case::{FailedStart, StartKey},
+        steps::{
+            Failure, Step, World,
+            stage::{Stage, live::pods_of},
+        },
+    },
+    survival::{
+        fault::key_of,
+        wordings::{Logged, refused_lines},
+    },
+    targets::{RESTARTS, status::ContainerStatus},
+    verdicts::{Cause, step_and_message},
+};
+use serde_json::Value;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The kubelet waits 10 s before the second restart of a container, and 20 s before the third.
+const BACK_OFFS: Duration = Duration::from_secs(35);
+/// A container that fails on its configuration exits sooner.
+const STAYS_UP: Duration = Duration::from_secs(3);
+
+impl World {
+    /// Runs the scenario's first start, unless another scenario shows before it ends that it must fail.
+    pub(in crate::scenario::steps) async fn first_start_by(&mut self, start: impl AsyncFnOnce(&mut Self) -> Step) -> Step {
+        let (subject, key) = (Arc::clone(&self.stage.case.subject), self.stage.start_key());
+        let known = async {
+            match &key {
+                Some(key) => subject.starts.certain_failure(key).await,
+                None => std::future::pending().await,
+            }
+        };
+        let started = tokio::select! {
+            biased;
+            failed = known => Err(failed),
+            own = start(self) => Ok(own),
+        };
+        let failure = match started {
+            Ok(Ok(())) => {
+                key.into_iter().for_each(|key| subject.starts.record_success(key));
+                return Ok(());
+            }
+            Ok(Err(failure)) if !failure.is_violation() => return Err(failure),
+            Ok(Err(failure)) => {
+                Box::pin(self.stage.share_failure(&failure, key)).await?;
+                failure
+            }
+            Err(FailedStart { guarantee, message, cause, places, findings, .. }) => {
+                self.stage.note(format!("the same manifests did not start for {guarantee}, whose evidence has the logs"));
+                let failure = Failure::violated(message).standing_at(places).with_findings(findings);
+                cause.into_iter().fold(failure, Failure::caused_by)
+            }
+        };
+        self.stage.has_failed_to_start = true;
+        Err(failure)
+    }
+
+    /// Whether its start failed, and the next round has a repaired copy.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.stage.has_failed_to_start && self.stage.case.subject.starts.has_new_repairs()
+    }
+
+    /// Whether nothing runs that a later step could ask.
+    pub(crate) fn has_only_files(&self) -> bool {
+        self.stage.has_failed_to_start && self.engine.run.is_none()
+    }
+
+    /// While this is on, a step that needs the target gives no verdict.
+    pub(crate) fn read_only_files(&mut self, is_on: bool) {
+        self.stage.reads_only_files = is_on;
+    }
+}
+
+impl Stage {
+    /// `None` if more than the manifests decides how this start ends, such as a step before it.
+    fn start_key(&self) -> Option<StartKey> {
+        let (set, applied) = (self.set.as_ref()?, self.applied.as_ref()?);
+        let key = || StartKey { hashes: set.hashes(), left_out: applied.without_program.clone(), redis: self.case.redis };
+        (self.case.mutant.is_none() && self.case.begins_with_start()).then(key)
+    }
+
+    async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> Step {
+        // A stand-in or this machine may be the cause.
+        if self.case.mutant.is_some() || self.doubt.is_some() || self.limit_hit().await.is_some() {
+            return Ok(());
+        }
+        let subject = Arc::clone(&self.case.subject);
+        let Ok(manifests) = subject.manifests().await else { return Ok(()) };
+        let written = self.written()?;
+        // Otherwise the fault may be that of a variant or a step, which the guarantee is about.
+        let is_unchanged = key.is_some() && written.hashes() == subject.starts.repaired(Arc::clone(&manifests)).hashes();
+        let predictions = subject.predictions().await;
+        let is_predicted = |finding| predictions.iter().any(|predicted| predicted.has_cause_of(finding));
+        for finding in failure.findings().iter().filter(|finding| is_unchanged || is_predicted(*finding)) {
+            subject.starts.propose_repair(&manifests, finding);
+        }
+        if is_unchanged {
+            self.record_crashing_sidecars().await?;
+        }
+        let Some(key) = key else { return Ok(()) };
+        // Those who take this failure over must know which exporter to leave out next time.
+        self.find_crashing_exporters().await?;
+        let failed = FailedStart {
+            guarantee: self.case.guarantee.clone(),
+            message: step_and_message(&failure.clone().at(String::new())).1.to_owned(),
+            cause: failure.cause().cloned(),
+            places: failure.places().to_vec(),
+            findings: failure.findings().to_vec(),
+            is_written: failure.findings().iter().any(is_predicted)
+                || failure.cause().is_some_and(|cause| refuses_a_line_of(&written, cause)),
+        };
+        subject.starts.record_failure(key, failed);
+        Ok(())
+    }
+
+    /// Records an error for each container that crash-loops beside a Redis which runs. Without Redis, its crash may be a consequence.
+    async fn record_crashing_sidecars(&mut self) -> Step {
+        let (set, roles) = (self.set()?, self.roles()?);
+        for id in roles.redis.iter().map(|redis| &redis.server.id) {
+            let Some(workload) = set.get(&id.workload).and_then(Workload::of) else { continue };
+            let mut sidecars: Vec<String> = workload.containers().map(|container| container.name().to_owned()).collect();
+            sidecars.retain(|name| self.is_sidecar(workload.object, name));
+            let pods = self.pods_after_restarts(id, &sidecars).await?;
+            for name in &sidecars {
+                let crash = |pod: &Value| Some((key_of(pod).name, ContainerStatus::of(pod, name).obstacle(false, RESTARTS)?));
+                let Some((pod, obstacle)) = pods.iter().find_map(crash) else { continue };
+                let failure = self.not_started(workload.object, &pod, &obstacle).await;
+                if let Some(cause) = failure.cause().filter(|_| failure.is_violation()) {
+                    let error = rules::crashed(id.workload.to_string(), cause, failure.places().first().cloned());
+                    self.case.subject.starts.record_error(error, Some(cause.clone()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The pods in which this Redis runs, once each sidecar that has exited either crash-loops or stays up.
+    async fn pods_after_restarts(&mut self, redis: &ContainerId, sidecars: &[String]) -> Step<Vec<Value>> {
+        let (target, until) = (self.target().await?, Instant::now() + BACK_OFFS);
+        let is_open = |sidecar: ContainerStatus<'_>| {
+            let stays_up = sidecar.running_since().and_then(|since| since.elapsed().ok()).is_some_and(|time| time >= STAYS_UP);
+            sidecar.last_exit.is_some() && !stays_up && sidecar.obstacle(false, RESTARTS).is_none()
+        };
+        wait::poll(Duration::from_millis(200), async || {
+            let mut pods = pods_of(target.as_ref(), &redis.workload).await?;
+            pods.retain(|pod| ContainerStatus::of(pod, &redis.name).is_running());
+            let left = until.saturating_duration_since(Instant::now());
+            let is_waiting = sidecars.iter().any(|name| !pods.is_empty() && pods.iter().all(|pod| is_open(ContainerStatus::of(pod, name))));
+            Ok(if is_waiting && !left.is_zero() { Poll::Pending("a sidecar to restart".into(), left) } else { Poll::Ready(pods) })
+        })
+        .await
+    }
+}
+
+/// Whether the server refuses a config line that stands in the files as it is. A line that a script made may differ next time.
+fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
+    // A name may resolve a moment later.
+    if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
+        return false;
+    }
+    let Some(refused) = cause.last_words.iter().find_map(|line| refused_lines(line).next()) else { return false };
+    let mut texts = Vec::new();
+    set.objects.iter().for_each(|object| every_text(&object.json, &mut texts));
+    texts.iter().flat_map(|text| text.lines()).any(|line| Some(line.trim()) == refused.strip_suffix('\''))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::as_written(&[">>> 'sentinel monitor m redis-0 6379'", "Unrecognized sentinel configuration statement."], true)]
+    #[case::made_by_a_script(&[">>> 'sentinel monitor m  6379 2'"], false)]
+    #[case::a_name_that_is_not_there_yet(&[">>> 'sentinel monitor m redis-0 6379'", "Can't resolve instance hostname."], false)]
+    #[case::no_config_line(&["Connection refused"], false)]
+    fn only_a_refused_line_of_the_files_is_certain(#[case] log: &[&str], #[case] is_certain: bool) {
+        let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {s.conf: \"port 1\\nsentinel monitor m redis-0 6379\\n\"}}";
+        let set = ManifestSet::parse(map, "c.yaml").expect("manifests");
+        let cause = Cause { last_words: log.iter().map(|line| (*line).to_owned()).collect(), ..Cause::default() };
+        assert_eq!(refuses_a_line_of(&set, &cause), is_certain);
+    }
+}
