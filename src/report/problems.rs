@@ -5,12 +5,9 @@ use super::{
     shared::{self, Shared},
     style::harmless,
 };
-use crate::{
-    manifest::Place,
-    verdicts::{
-        Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
-        finding::{Finding, Fix, Severity},
-    },
+use crate::verdicts::{
+    Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
+    finding::{Finding, Severity},
 };
 use std::cmp::Reverse;
 
@@ -139,24 +136,6 @@ impl Problem<'_, '_> {
         harmless(cause.map_or(reason_of(scenario), |cause| &cause.text))
     }
 
-    /// The first line to edit.
-    pub(super) fn place(&self) -> Option<&Place> {
-        match &self.source {
-            Source::Finding(fault) => fault.first.finding.place.as_ref(),
-            Source::Failure(reason) => reason.scenario.lines().next(),
-            Source::Crash(scenario) => scenario.lines().next(),
-        }
-    }
-
-    /// The first change to make.
-    pub(super) fn fix(&self) -> Option<&Fix> {
-        match &self.source {
-            Source::Finding(fault) => fault.first.finding.fix.as_ref(),
-            Source::Failure(reason) => reason.scenario.errors().find_map(|error| error.fix.as_ref()),
-            Source::Crash(_) => None,
-        }
-    }
-
     pub(super) fn affects(&self, guarantee: &Guarantee<'_>) -> bool {
         self.affected.iter().any(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
     }
@@ -165,7 +144,7 @@ impl Problem<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::causes::ids;
+    use crate::{manifest::Place, report::causes::ids};
 
     fn finding(id: &str, severity: Severity, text: &str) -> Finding {
         Finding { severity, ..Finding::warning(id, String::new(), text.into(), Some(Place::of_file("a.yaml"))) }

@@ -265,10 +265,9 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
     };
     let word = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing) };
     let word = (guarantee.standing != Standing::Holds).then(|| word.to_owned());
-    // A build error is no warning of this guarantee.
+    // A repaired error is no warning of this guarantee: a qualifier names the copy.
     let is_only_repaired = guarantee.scenarios.iter().flat_map(|scenario| &scenario.findings).all(|finding| finding.repaired_in_copy);
-    let caveat = if is_only_repaired { "holds in a repaired copy" } else { "warning" };
-    let caveat = guarantee.warns().then(|| caveat.to_owned());
+    let caveat = (guarantee.warns() && !is_only_repaired).then(|| "warning".to_owned());
     scenarios.into_iter().chain(word).chain(guarantee.qualifiers()).chain(caveat).collect::<Vec<_>>().join(", ")
 }
 

@@ -1,7 +1,7 @@
 //! Released step texts that mean the same as a step of the vocabulary. Each comment names that step.
 
 use crate::{
-    scenario::steps::{Step, World, data, faults, redis::redis_runs, words},
+    scenario::steps::{Premise, Step, World, data, faults, redis::redis_runs, words},
     survival::run::{Data, FaultKind, Victim},
 };
 use cucumber::{given, then, when};
@@ -173,6 +173,9 @@ async fn redis_serves_again(world: &mut World) -> Step {
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
     let (_, comparison) = world.comparison().await?;
+    let follows_a_change = world.stage.case.scenario.steps[..world.step].iter().any(|step| step.ty == cucumber::gherkin::StepType::When);
+    let has_faults = world.run().await?.has_faults();
+    world.premise(Premise::Change, follows_a_change || has_faults);
     data::none_is_lost(world, &comparison).await
 }
 

@@ -4,7 +4,7 @@ use crate::{
     base::redact::names::{Kind, mentions},
     manifest::{Index, ManifestSet, ObjectKey, Workload, applications::Usage, json},
     rules::Facts,
-    scenario::steps::{Failure, Step, World, stage::Stage},
+    scenario::steps::{Failure, Premise, Step, World, stage::Stage},
     survival::traffic::{Answer, Endpoint, Secret},
 };
 use cucumber::{given, then};
@@ -102,7 +102,9 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
 async fn the_password_is_no_placeholder(world: &mut World) -> Step {
     let Source { secret, pointer, value, .. } = world.stage.password_source()?;
     let letters: String = value.to_lowercase().matches(char::is_alphabetic).collect();
-    match world.stage.written()?.get(&secret).filter(|_| PLACEHOLDERS.iter().any(|words| letters.contains(words))) {
+    let written = world.stage.written()?;
+    world.premise(Premise::AtLeastOne("password in the manifests"), written.get(&secret).is_some());
+    match written.get(&secret).filter(|_| PLACEHOLDERS.iter().any(|words| letters.contains(words))) {
         Some(object) => Err(Failure::violated_at(object.place_of(&pointer), format!("{secret} holds a placeholder; generate a password"))),
         None => Ok(()),
     }

@@ -10,6 +10,8 @@ pub(crate) enum Premise {
     Failover,
     /// The data was gone before it came back.
     DataGone,
+    /// A fault or another `When` step came before the check.
+    Change,
     /// There was at least one of these to check, such as `acknowledged write`.
     AtLeastOne(&'static str),
 }
@@ -20,6 +22,7 @@ impl Premise {
         match self {
             Self::Failover => "no other Redis became master, so no failover was tried".into(),
             Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
+            Self::Change => "nothing happened to Redis before the check; add a step such as: When Redis is killed".into(),
             Self::AtLeastOne(what) => format!("there was no {what} to check"),
         }
     }

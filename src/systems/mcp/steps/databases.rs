@@ -75,6 +75,7 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
     if servers.is_empty() {
         return Err(Failure::absent("no server has a database number"));
     }
+    world.premise(Premise::AtLeastOne("second server with a database number"), servers.len() > 1);
     servers.sort_by_key(|server| server.database);
     let share = |users: &[Server]| {
         let names: Vec<String> = users.iter().map(|server| format!("{} ({})", server.workload.key(), server.place)).collect();
