@@ -10,6 +10,7 @@ mod inventory;
 mod layers;
 mod mistakes;
 mod own_features;
+mod ticks;
 mod unknown;
 mod uses;
 
