@@ -18,7 +18,7 @@ use crate::{
     report::{Answers, Purpose, Style, answered_json, answered_text, nearby},
     scenario::{
         case::Case,
-        run::{Challenge, Keeping, Trial},
+        run::{Challenge, Keeping, Trial, add_other_findings},
         selection::near,
     },
     survival::events::Needs,
@@ -54,7 +54,7 @@ pub(super) struct Mutate {
     #[arg(long = "mutant", value_name = "NAME")]
     mutants: Vec<String>,
 
-    /// Run the scenarios on the unchanged manifests first. Skip this if `verify` has just passed.
+    /// Run the scenarios on the unchanged manifests first. Skip this if `verify` has just passed. Your own system always runs them.
     #[arg(long, value_name = "WHEN", value_enum, default_value_t)]
     baseline: Baseline,
 
@@ -84,6 +84,9 @@ impl Mutate {
         let selection = self.what(&config).selection();
         selection.check_applications()?;
         let (own, others): (Vec<_>, Vec<_>) = selection.names(&config)?.into_iter().partition(|name| config.systems.own.contains_key(name));
+        if !own.is_empty() && !others.is_empty() && !selection.names_given().is_empty() {
+            return Err(Problem::usage(format!("{} is your own system and {} is not; mutate them in separate runs", own[0], others[0])));
+        }
         let (specific, general) = (BUILT_INS.mutants().map(|mutant| mutant.name), MISTAKES.iter().map(|mistake| mistake.mutant.name));
         let specific: Vec<&str> = specific.collect();
         let mut known: Vec<&str> = general.clone().filter(|_| !own.is_empty()).collect();
@@ -135,7 +138,8 @@ impl Mutate {
         let scope = match (self.what.selection().guarantees.is_empty(), self.mutants.is_empty()) {
             (false, true) => Scope::Guarantees,
             (true, false) => Scope::Mistakes,
-            _ => Scope::Both,
+            (false, false) => Scope::Selected,
+            (true, true) => Scope::Both,
         };
         let mut all = Mistakes { scope, ..Mistakes::default() };
         for cases in systems {
@@ -189,10 +193,9 @@ impl Mutate {
         });
         // Several mutants share a baseline scenario: it is tried once.
         let mut baseline: Vec<Case> = Vec::new();
-        // Manifests that do not build take no mistake, and the baseline reports why.
-        let is_due = |case: &&Case| self.baseline == Baseline::Run || session.wait_for(case.subject.manifests()).is_err();
         let of_trials = trials.iter().flat_map(|trial| &trial.baseline).filter(|_| self.baseline == Baseline::Run);
-        for case in of_trials.chain(own.iter().flatten().filter(is_due)) {
+        // A general mistake names no step that must fail, so a guarantee that is red already would seem to notice each.
+        for case in of_trials.chain(own.iter().flatten()) {
             if !baseline.iter().any(|known| same(known, case)) {
                 baseline.push(case.clone());
             }
@@ -221,6 +224,10 @@ impl Mutate {
         }
         let mut mutation =
             Mutation { baseline: Verdict { scenarios: unchanged, ..Verdict::default() }, mutants: results, interrupted: false };
+        for cases in &own {
+            let is_whole = self.what.selection().guarantees.is_empty();
+            session.wait_for(add_other_findings(&mut mutation.baseline, &cases[0].subject, session.redactor(), is_whole));
+        }
         let passes = |case: &Case| {
             let at = baseline.iter().position(|known| same(known, case));
             at.is_none_or(|at| mutation.baseline.scenarios[at].outcome == Outcome::Passed)

@@ -138,7 +138,7 @@ These steps combine into the scenarios of [your own features](writing-features.m
 | parameter | write |
 |---|---|
 | `{victim}` | `Redis`, `the master`, `the old master`, `a replica` or `a Sentinel`. `Redis` is the master, or each master of independent pods. |
-| `{fault}` | `killed` (SIGKILL) and `terminated` (SIGTERM) restart the container. `deleted` and `force-deleted` replace the pod. `frozen` pauses the process. `isolated` cuts the pod off from the other Redis and Sentinel pods; `Redis is isolated` from clients too. A Compose service is started again, as by `docker compose up`. |
+| `{fault}` | `killed` (SIGKILL) and `terminated` (SIGTERM) restart the container. `deleted` and `force-deleted` replace the pod. `frozen` pauses the process. `stopped` keeps the pod away until the fault is healed. `isolated` cuts the pod off from the other Redis and Sentinel pods; `Redis is isolated` from clients too. A Compose service is started again, as by `docker compose up`. |
 | `{data}` | `keys` or `streams` |
 | `{amount}` | `no` or `all` |
 | `{use}` | `cache`, `queue` or `store` |

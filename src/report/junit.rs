@@ -2,7 +2,9 @@
 
 use super::{Compared, Predicted, Run, Style, change::turned, terminal::nearby};
 use crate::verdicts::{
-    Outcome, ScenarioResult,
+    Outcome, Reported, ScenarioResult,
+    finding::Severity,
+    rule_ids,
     survival::{Event, Survival},
 };
 use quick_junit::{
@@ -32,10 +34,18 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run)));
         report.add_test_suite(suite);
     }
-    for reported in run.verdict.errors_without_guarantee() {
-        let (mut suite, mut status) = (TestSuite::new(reported.system.as_str()), Status::non_success(Failure));
-        status.set_type("violated").set_description(reported.finding.to_string());
-        suite.add_test_case(case(&reported.system, &format!("{} builds", reported.finding.subject), status, &[]));
+    let others = run.verdict.other_findings.iter().filter(|reported| !reported.finding.is_hint);
+    for Reported { system, finding, .. } in run.verdict.build_errors().iter().chain(others) {
+        let is_of_build = finding.repaired_in_copy && finding.id == rule_ids::MANIFESTS_DO_NOT_START;
+        let name = if is_of_build { format!("{} builds", finding.subject) } else { format!("{}: {}", finding.subject, finding.id) };
+        let mut suite = TestSuite::new(system.as_str());
+        suite.add_test_case(if finding.severity == Severity::Error {
+            let mut status = Status::non_success(Failure);
+            status.set_type("violated").set_description(finding.to_string());
+            case(system, &name, status, &[])
+        } else {
+            case(system, &name, Status::success(), &[finding.to_string()])
+        });
         report.add_test_suite(suite);
     }
     xml(&report)

@@ -43,6 +43,7 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
     let ((sign, paint), summary) = match proof {
         Proof::TurnsRed => (GOOD, None),
         Proof::NeverRed if scope == Scope::Mistakes => (NOT_COUNTED, Some("no selected mistake turns it red")),
+        Proof::NeverRed if scope == Scope::Selected => (BAD, Some("no selected mistake turns it red")),
         Proof::NeverRed => (BAD, Some("nothing turns it red")),
         Proof::NotTested => (NOT_TESTED, Some("not tested under any mistake")),
         Proof::Broken => (NO_VERDICT, None),
@@ -72,6 +73,7 @@ fn described(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), St
     match &result.fate {
         MistakeFate::Killed { guarantees } => (GOOD, format!("turns {} red", guarantees.join(", "))),
         MistakeFate::Survived if scope == Scope::Guarantees => (NOT_COUNTED, format!("no selected guarantee notices: {}", result.change)),
+        MistakeFate::Survived if scope == Scope::Selected => (BAD, format!("no selected guarantee notices: {}", result.change)),
         MistakeFate::Survived => (BAD, format!("no guarantee notices: {}", result.change)),
         MistakeFate::Stillborn { reason } => (NOT_TESTED, format!("proves nothing: {reason}")),
         MistakeFate::NotApplicable { reason } => (NOT_COUNTED, format!("does not apply: {reason}")),
@@ -83,7 +85,7 @@ fn described(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), St
 
 /// The guarantees that do not hold before any mistake is made, and what to do.
 pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style) -> String {
-    let mut out = format!("\n{}\n", style.paint(Paint::Strong, "These guarantees do not pass on the unchanged manifests"));
+    let mut out = format!("\n{}\n", style.paint(Paint::Strong, "The unchanged manifests do not pass"));
     for guarantee in baseline.guarantees().iter().filter(|guarantee| guarantee.standing > Standing::HoldsInPart) {
         let (sign, paint) = sign(guarantee.standing);
         let _ = writeln!(out, "  {} {}  {}", style.paint(paint, sign), guarantee.id, harmless(guarantee.promise));

@@ -6,7 +6,11 @@ use super::{
     mistakes,
     style::{Paint, harmless, plural, seconds},
 };
-use crate::verdicts::{Exit, Fate, Mutation, finding::Finding, mistakes::Mistakes};
+use crate::verdicts::{
+    Exit, Fate, Mutation,
+    finding::Finding,
+    mistakes::{MistakeFate, Mistakes},
+};
 use serde_json::json;
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
@@ -63,8 +67,9 @@ pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, general:
         out.push_str(&mistakes::red_baseline(&mutation.baseline, &general.systems, style));
     }
     let ending = general.exit(mutation);
+    let has_untested = general.results.iter().any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
     let paint = match ending.exit {
-        Exit::Conformant if mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) => Paint::Good,
+        Exit::Conformant if !has_untested && mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) => Paint::Good,
         Exit::Conformant => Paint::Odd,
         _ => Paint::Bad,
     };

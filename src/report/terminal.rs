@@ -47,15 +47,20 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
     let findings = run.verdict.findings();
     let mut problems = problems::to_fix(&run.verdict, &guarantees, &findings);
-    let mut first_index = 0;
+    let (mut first_index, mut printed) = (0, Vec::new());
     if run.verdict.rows().next().is_some() {
         // The findings follow the tables of events, which refer to them by their numbers.
         out.push_str(&survival::text(run, style, verbose));
-        problems.retain(|problem| !matches!(problem.source, Source::Finding(_)));
+        for problem in problems.extract_if(.., |problem| matches!(problem.source, Source::Finding(_))) {
+            if let Source::Finding(fault) = &problem.source {
+                printed.push((fault.indices[0], problem));
+            }
+        }
         first_index = findings.len();
     }
-    let problems: Vec<Numbered<'_, '_>> = (first_index..).zip(problems).collect();
+    let mut problems: Vec<Numbered<'_, '_>> = (first_index..).zip(problems).collect();
     what_to_fix(&mut out, run, &problems, style);
+    problems.splice(..0, printed);
     let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
     let columns = Columns::of(&guarantees, &problems, style);
     for document in documents(&guarantees) {

@@ -248,6 +248,11 @@ pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) 
     Finding { text, ..Draft::new(&start::RULE, explanation).finish() }
 }
 
+/// Whether the finding says that one setting overrides another.
+pub(crate) fn is_override(finding: &Finding) -> bool {
+    finding.id == causes::SETTING_WITHOUT_EFFECT.id
+}
+
 /// The finding for a container that crash-loops, and that no observation has.
 pub(crate) fn crashed(subject: String, crash: &crate::verdicts::Cause, place: Option<Place>) -> Finding {
     let explanation = Explanation { subject, place, why: crash.text.clone(), evidence: crash.last_words.clone(), ..Explanation::default() };

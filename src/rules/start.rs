@@ -3,13 +3,16 @@
 use crate::{
     manifest::{BuildRepair, Edit, Object, Refusal, Source, json::every_text},
     rules::{Category, Facts, Rule, explanation::Explanation},
-    verdicts::finding::{Finding, Fix},
+    verdicts::{
+        finding::{Finding, Fix},
+        rule_ids,
+    },
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub(super) const RULE: Rule = Rule {
-    id: "manifests-do-not-start",
+    id: rule_ids::MANIFESTS_DO_NOT_START,
     category: Category::Start,
     explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
     check,

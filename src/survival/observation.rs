@@ -224,6 +224,9 @@ pub(crate) struct Fault {
     pub(crate) stranded: Option<Problem>,
     /// SIGTERM did not stop Redis within the grace period.
     pub(crate) outlived_grace: bool,
+    /// It was to be a crash, and the target could only end the pod gracefully.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_graceful: bool,
     /// The pod and name of each container that ran until the end of its grace period.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) overdue: Vec<(String, String)>,

@@ -46,7 +46,7 @@ documented! {
     Exit, code: u8 {
         /// Every guarantee that could be tested holds.
         Conformant = 0,
-        /// A guarantee is violated or blocked, an exporter crashes, or the manifests cannot be applied.
+        /// A guarantee is violated or blocked, an exporter crashes, or the manifests have an error or cannot be applied.
         Violated = 1,
         /// The command line or the config file is wrong.
         Usage = 2,

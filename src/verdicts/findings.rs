@@ -218,7 +218,10 @@ impl Verdict {
                 }
             }
         }
-        all.extend(self.other_findings.iter().cloned());
+        for other in &self.other_findings {
+            all.retain(|known| !(known.is(&other.system, &other.finding) && known.finding.severity < other.finding.severity));
+            all.push(other.clone());
+        }
         all.sort_by_key(|reported| Reverse(reported.finding.severity));
         all
     }

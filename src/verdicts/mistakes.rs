@@ -113,6 +113,8 @@ pub(crate) enum Scope {
     Both,
     Guarantees,
     Mistakes,
+    /// Some guarantees against some mistakes.
+    Selected,
 }
 
 /// The general mistakes in the systems of the config file.
@@ -161,8 +163,11 @@ impl Mistakes {
             Exit::Conformant
         };
         let success = match (exit, self.scope) {
+            (Exit::Conformant, Scope::Both) if !undecided.is_empty() => {
+                Some("every guarantee turns red, and no tested mistake goes unnoticed")
+            }
             (Exit::Conformant, Scope::Both) => Some("every guarantee turns red, and no mistake goes unnoticed"),
-            (Exit::Conformant, Scope::Guarantees) => Some("every selected guarantee turns red"),
+            (Exit::Conformant, Scope::Guarantees | Scope::Selected) => Some("every selected guarantee turns red"),
             (Exit::Conformant, Scope::Mistakes) => Some("no selected mistake goes unnoticed"),
             (Exit::Undecided, _) if killed == 0 => Some("no mistake proves anything here"),
             _ => None,
@@ -172,8 +177,8 @@ impl Mistakes {
         let parts = [
             success.map(str::to_owned),
             named("the test itself failed for", &broken, ""),
-            named("nothing turns", &never_red, " red"),
-            named("no guarantee notices", &survivors, ""),
+            named(if self.scope == Scope::Selected { "no selected mistake turns" } else { "nothing turns" }, &never_red, " red"),
+            named(if self.scope == Scope::Selected { "no selected guarantee notices" } else { "no guarantee notices" }, &survivors, ""),
             named("not tested:", &[untested, undecided].concat(), ""),
         ];
         Ending { exit, reason: parts.into_iter().flatten().collect::<Vec<_>>().join("; ") }

@@ -4,6 +4,7 @@
 pub(crate) const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
 pub(crate) const APPENDFSYNC_NO: &str = "appendfsync-no";
 pub(crate) const CAUSE_UNKNOWN: &str = "cause-unknown";
+pub(crate) const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
 pub(crate) const PODS_OVERLAP: &str = "pods-overlap";
 pub(crate) const VOLUME_REPLACED: &str = "volume-replaced";
 pub(crate) const WORKER_NOT_TESTED: &str = "worker-not-tested";

@@ -24,8 +24,17 @@ impl Revision {
         let top = path.ancestors().find(|above| above.join(".git").exists())?;
         let files: BTreeSet<PathBuf> = files.iter().map(|file| real(file)).filter(|file| file.starts_with(top) && file.is_file()).collect();
         let folders: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
+        // `git status` would run the filters that the repository's config names.
+        let filters = run(top, &["config", "-z", "--name-only", "--get-regexp", r"^filter\."].map(OsStr::new));
+        let filters = String::from_utf8(filters).ok().filter(|keys| !keys.contains('='))?;
+        let cleared: Vec<String> = filters.split_terminator('\0').flat_map(|key| ["-c".to_owned(), format!("{key}=")]).collect();
         let list = |command: &str| -> Vec<Vec<u8>> {
-            let options = ["--literal-pathspecs", "--no-optional-locks"].into_iter().chain(command.split(' ')).chain(["-z", "--"]);
+            let options = cleared
+                .iter()
+                .map(String::as_str)
+                .chain(["--literal-pathspecs", "--no-optional-locks"])
+                .chain(command.split(' '))
+                .chain(["-z", "--"]);
             let arguments: Vec<&OsStr> = options.map(OsStr::new).chain(folders.iter().map(|folder| folder.as_os_str())).collect();
             run(top, &arguments).split(|byte| *byte == 0).filter(|entry| !entry.is_empty()).map(<[u8]>::to_vec).collect()
         };
@@ -35,7 +44,7 @@ impl Revision {
             return None;
         }
         // The first entry names the branch. Without it git has failed, which must not pass for "no changes".
-        let status = list("status --porcelain --branch --untracked-files=no --no-renames");
+        let status = list("status --porcelain --branch --untracked-files=no --no-renames --ignore-submodules=dirty");
         let (_branch, changes) = status.split_first()?;
         let concerns_files = |change: &Vec<u8>| {
             let Some((state, name)) = change.split_at_checked(3) else { return false };

@@ -73,7 +73,7 @@ impl<'a> Page<'a> {
 /// Writes the page of `verify` and `demo`.
 pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
     let (guarantees, findings) = (run.verdict.guarantees(), run.verdict.findings());
-    // What an event did is told by its findings.
+    // What an event did is reported in its findings.
     let mut promises = guarantees.clone();
     promises.retain(|guarantee| !survival::has_event_table(guarantee));
     let page = Page {

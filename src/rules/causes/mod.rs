@@ -106,6 +106,7 @@ pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
 
 pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE;
+pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
 
 /// The first rule that confirms a symptom explains it.
 pub(super) const RULES: &[Rule] = &[

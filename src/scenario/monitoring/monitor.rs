@@ -2,7 +2,7 @@
 
 use super::Labels;
 use crate::manifest::{
-    ManifestSet, Object, Place,
+    ManifestSet, Object, Place, Workload,
     json::{labels, list, text},
     roles::{Exporter, ServicePort},
     selector,
@@ -28,11 +28,15 @@ pub fn monitored<'role>(set: &ManifestSet, exporter: &'role Exporter) -> Result<
     Ok(port)
 }
 
-/// Whether there is a PodMonitor, or a ServiceMonitor that is not for the exporter.
+/// Whether there is a PodMonitor or a ServiceMonitor that is not for the exporter.
 pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
     let services = || exporter.services.iter().filter_map(|port| set.get(&port.key));
     let is_for_exporter = |monitor: &Object| services().any(|service| selects(monitor, service));
-    set.of_kind("PodMonitor").next().is_some() || !set.of_kind("ServiceMonitor").all(is_for_exporter)
+    let workload = set.get(&exporter.id.workload).and_then(Workload::of);
+    let selects_its_pods = |monitor: &Object| {
+        monitor.at("/spec/selector").zip(workload.as_ref()).is_some_and(|(wanted, workload)| selector::matches(wanted, workload.labels()))
+    };
+    !set.of_kind("PodMonitor").all(selects_its_pods) || !set.of_kind("ServiceMonitor").all(is_for_exporter)
 }
 
 /// The same, with the ServiceMonitor and its endpoint.

@@ -49,6 +49,7 @@ async fn first_violation(
         let (function, _, location, context) = steps.find(step).ok().flatten()?;
         let (text, fix) =
             (format!("{} {}", step.keyword.trim(), step.value), location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default());
+        world.evidence().redactor().learn_from_output(text.as_bytes());
         begun.push(StepResult { text: text.clone(), took: Duration::ZERO });
         if AssertUnwindSafe(function(world, context)).catch_unwind().await.is_ok() {
             continue;

@@ -68,7 +68,12 @@ impl Challenge<'_> {
             system: self.cases[0].subject.system.name.clone(),
             mutant: candidate.mistake.mutant.name,
             change: candidate.mistake.mutant.what,
-            fate: fate(candidate, &guarantees, &roles),
+            fate: match fate(candidate, &guarantees, &roles) {
+                MistakeFate::Survived if self.passing.len() < self.cases.len() => {
+                    MistakeFate::Undecided { reason: "no scenario that this target can run notices it".into() }
+                }
+                fate => fate,
+            },
         };
         let results = candidates.into_iter().map(result).collect();
         (guarantees, results)
@@ -143,10 +148,15 @@ impl Challenge<'_> {
                 continue;
             }
             let is_its_own = |other: &Case| (&other.feature, &other.guarantee) == (&case.feature, &case.guarantee);
+            let is_whole = self.passing.iter().filter(|other| is_its_own(other)).count()
+                == self.cases.iter().filter(|other| is_its_own(other)).count();
             let attempt = |candidate: &Candidate| {
                 let mutant = candidate.mistake.mutant.name;
                 let own = pairs.iter().zip(&results).filter(|((name, original), _)| *name == mutant && is_its_own(original));
-                let reaction = own.map(|((_, original), result)| reaction(original, result)).min()?;
+                let reaction = match own.map(|((_, original), result)| reaction(original, result)).min()? {
+                    Reaction::Holds if !is_whole => Reaction::NotTested { reason: "this target cannot run all of its scenarios".into() },
+                    reaction => reaction,
+                };
                 Some(Attempt { mutant, reaction })
             };
             guarantees.push(Challenged {

@@ -185,7 +185,7 @@ impl Runner {
             Outcome::Broken { message, .. } if attempt.stalled.is_none() && is_due_to(Circumstance::Stall) => Some(message.clone()),
             _ => None,
         };
-        // Each copy shows anew which exporters crash.
+        // Each copy shows again which exporters crash.
         let is_first_of_copy = attempt.number <= 1 + 2 * case.subject.starts.repaired_faults().len();
         let awaits_repair = world.awaits_repair();
         let again = stalled.is_some() || awaits_repair || failure.is_some() && world.has_crashing_exporter().await && is_first_of_copy;

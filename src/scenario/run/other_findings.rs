@@ -58,7 +58,8 @@ pub(crate) async fn add_other_findings(verdict: &mut Verdict, subject: &Subject,
 fn not_yet_reported(predictions: &[Finding], known: &[Finding], is_of_guarantee: impl Fn(&Finding) -> bool) -> Vec<Finding> {
     let is_known = |predicted: &Finding| {
         let is_alone = predicted.place.is_some() && predictions.iter().filter(|other| other.place == predicted.place).count() == 1;
-        known.iter().any(|other| other.has_cause_of(predicted) || is_alone && is_of_guarantee(other) && other.place == predicted.place)
+        let mut as_severe = known.iter().filter(|other| other.severity >= predicted.severity);
+        as_severe.any(|other| other.has_cause_of(predicted) || is_alone && is_of_guarantee(other) && other.place == predicted.place)
     };
     // What the files leave open, the scenarios have tried.
     predictions.iter().filter(|predicted| predicted.severity != Severity::Untested && !is_known(predicted)).cloned().collect()
@@ -76,5 +77,7 @@ mod tests {
         let known = [at("observed", 9), at("A-1", 2), at("A-1", 3), at("crash", 4)];
         let left = not_yet_reported(&predictions, &known, |finding| finding.id == "A-1");
         assert_eq!(left.iter().map(|finding| finding.id.as_str()).collect::<Vec<_>>(), ["one", "another", "beside-a-crash"]);
+        let error = Finding { severity: Severity::Error, ..at("observed", 1) };
+        assert_eq!(not_yet_reported(&[error], &known, |_| false).len(), 1, "a warning does not stand for an error");
     }
 }

@@ -5,14 +5,13 @@ use crate::{
         case::{Case, Crash, DEPLOYS},
         steps::{Failure, Step, World},
     },
-    verdicts::{Qualifier, ScenarioResult, finding::Finding},
+    verdicts::{Qualifier, ScenarioResult},
 };
 
 /// What a scenario passes with.
 #[derive(Debug, Default)]
 pub(super) struct Tick {
     qualifiers: Vec<Qualifier>,
-    warnings: Vec<Finding>,
     /// The crash of a container that was taken out. It fails the run all the same.
     crash: Option<Crash>,
 }
@@ -26,26 +25,28 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     }
     let mut qualifiers = world.stage.changes();
 
+    // Is the observation clean?
+    match Box::pin(world.warnings_of_run()).await {
+        Ok(warnings) => world.add_warnings(warnings),
+        Err(failure) => {
+            let member = "Redis after the last step".to_owned();
+            qualifiers.push(Qualifier::NotAsked { reason: format!("{member} could not be observed: {failure}"), member });
+        }
+    }
+
     // Did the premise occur?
     if let Some(premise) = world.grounds.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
 
-    // Is the observation clean?
-    let warnings = Box::pin(world.warnings_of_run()).await.unwrap_or_else(|failure| {
-        world.not_asked("Redis after the last step".into(), &format!("could not be observed: {failure}"));
-        Vec::new()
-    });
-
     // Was every member asked?
     qualifiers.append(&mut world.grounds.not_asked);
-    Ok(Tick { qualifiers, warnings, crash })
+    Ok(Tick { qualifiers, crash })
 }
 
 impl Tick {
     pub(super) fn add_to(self, result: &mut ScenarioResult) {
         result.qualify(self.qualifiers);
-        result.findings.extend(self.warnings);
         if let Some(crash) = self.crash {
             (result.manifests, result.cause) = (crash.places, Some(crash.cause));
         }

@@ -1,7 +1,7 @@
 //! Released step texts that mean the same as a step of the vocabulary. Each comment names that step.
 
 use crate::{
-    scenario::steps::{Premise, Step, World, data, faults, redis::redis_runs, words},
+    scenario::steps::{Step, World, data, faults, redis::redis_runs, words},
     survival::run::{Data, FaultKind, Victim},
 };
 use cucumber::{given, then, when};
@@ -153,6 +153,7 @@ async fn that_lasts(world: &mut World, seconds: u64) -> Step {
 /// Fix otherwise: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then(expr = "Redis is ready again within {int} seconds")]
 async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
+    world.premise_of_change();
     world.is_ready_within(Duration::from_secs(seconds), "the document").await
 }
 
@@ -160,6 +161,7 @@ async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
 /// Fix: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then("Redis serves again within the time that its manifests give")]
 async fn redis_serves_again(world: &mut World) -> Step {
+    world.premise_of_change();
     // The kubelet waits 10 s before it restarts a container that has crashed before.
     let limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
     world.is_ready_within(limit, "the probes and grace period of its manifests").await
@@ -173,9 +175,7 @@ async fn redis_serves_again(world: &mut World) -> Step {
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
     let (_, comparison) = world.comparison().await?;
-    let follows_a_change = world.stage.case.scenario.steps[..world.step].iter().any(|step| step.ty == cucumber::gherkin::StepType::When);
-    let has_faults = world.run().await?.has_faults();
-    world.premise(Premise::Change, follows_a_change || has_faults);
+    world.premise_of_change();
     data::none_is_lost(world, &comparison).await
 }
 

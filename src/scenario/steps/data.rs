@@ -114,6 +114,8 @@ impl World {
             self.is_settled(&run, "clients cannot write", settling).await?;
         }
         run.write(data, self.stage.case.tagged_event().is_some()).await?;
+        // These writes were not deleted.
+        self.grounds.allows_loss |= std::mem::take(&mut self.grounds.data_was_deleted);
         self.data.written_at = Some(Instant::now());
         Ok(())
     }

@@ -392,7 +392,7 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
 }
 
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or `a replica without its master`.
-/// Fix without replicas: Run a replica, or take this promise out of the document.
+/// Fix without replicas: Run a replica, or take this guarantee out of the document.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
     let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, trouble.parse::<Trouble>().map_err(Failure::broken)?);

@@ -51,6 +51,10 @@ impl World {
         if is_excused { self.warn(failure) } else { Err(failure) }
     }
 
+    pub(crate) fn add_warnings(&mut self, warnings: Vec<Finding>) {
+        self.recommendations.warnings.extend(warnings);
+    }
+
     pub(crate) fn warnings(&self) -> Vec<Finding> {
         self.recommendations.warnings.clone()
     }

@@ -28,6 +28,9 @@ pub(crate) enum Goal {
     Recovered,
 }
 
+/// Clients that have a master write to it again within this time.
+const NEXT_WRITE: Duration = Duration::from_secs(1);
+
 impl Run {
     /// Follows a scenario that has scaled the deployment, applied other manifests, or lost its client pod.
     pub(crate) async fn reload(&mut self, plan: Option<Plan>, client: Option<Arc<Client>>) -> Result {
@@ -73,6 +76,13 @@ impl Run {
 
     /// Completes the observation after the last step of a scenario. A fault that lasts stays, so no recovery from it is awaited.
     pub(crate) async fn conclude(&self, reads_back: bool) -> Result {
+        if reads_back && self.has_lasting_fault() && self.observation.borrow().after.is_none() {
+            let after = self.await_masters(Some(NEXT_WRITE)).await?;
+            if after.problems.is_empty() {
+                self.observation.borrow_mut().after = Some(after);
+                self.read_back().await?;
+            }
+        }
         // An upgrade has waited for its own recovery.
         if self.has_lasting_fault() || self.observation.borrow().is_upgrade() {
             return self.collect_evidence().await;

@@ -38,6 +38,7 @@ impl Run {
             Err(FaultError::Target(TargetError::Unsupported(_))) if !matches!(barrier, Barrier::Frozen) => Deletion::InOrder,
             frozen => frozen.map(|()| Deletion::ByForce)?,
         };
+        self.update_fault(|fault| fault.was_graceful = matches!(how, Deletion::InOrder));
         self.keep_away(&members, barrier, how).await
     }
 
@@ -61,6 +62,11 @@ impl Run {
         }
     }
 
+    /// Whether the fault `stopped` lasts.
+    pub(crate) fn has_stopped_pods(&self) -> bool {
+        self.lasting.borrow().iter().any(|(_, fault)| matches!(fault, Lasting::Away(_)))
+    }
+
     /// The Redis and Sentinels in the pods of these.
     pub(in crate::survival) fn in_pods_of(&self, victims: &[Member]) -> Vec<Member> {
         self.view().members.into_iter().filter(|member| victims.iter().any(|victim| victim.uid == member.uid)).collect()
@@ -78,7 +84,9 @@ impl Run {
 
     async fn raise_barrier(&self, victim: &Member) -> Result<Barrier> {
         let (target, workload) = (self.target(), self.workload_of(victim)?);
-        if self.restarts_in_place(victim)? || workload.kind == "DaemonSet" {
+        // A pod with `nodeName` needs no scheduler.
+        let is_pinned = self.plan.set.get(workload).is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
+        if is_pinned || self.restarts_in_place(victim)? || workload.kind == "DaemonSet" {
             return Ok(Barrier::Frozen);
         }
         if self.plan.resource().is_none() && fault::can_suspend(workload) {

@@ -31,6 +31,10 @@ fn a_violation_has_its_section_its_line_and_its_change_in_every_format() {
 #[case::staged("echo '# more' >> k8s/redis.yaml; git add -A", Some(true))]
 #[case::added("sed s/first/second/ k8s/first.yaml > k8s/second.yaml", Some(true))]
 #[case::deleted("rm k8s/first.yaml", Some(true))]
+#[case::with_a_filter(
+    "echo '* filter=a' > .git/info/attributes; git config filter.a.clean 'echo other'; touch -d 2001-01-01 k8s/*",
+    Some(false)
+)]
 #[case::untracked("git rm -qr --cached k8s; git commit -qm untrack", None)]
 #[case::outside_git("rm -rf .git", None)]
 fn the_page_names_the_commit_of_the_manifests(#[case] change: &str, #[case] has_changes: Option<bool>) {

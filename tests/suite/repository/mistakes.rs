@@ -45,16 +45,16 @@ fn a_guarantee_that_cannot_fail_and_the_unnoticed_mistakes_are_named() {
 #[rstest]
 #[case("--guarantee SHOP-2", 0, "every selected guarantee turns red")]
 #[case("--mutant persistence-off", 0, "turns SHOP-1 red")]
-#[case("--mutant persistence-off --guarantee SHOP-2", 5, "nothing turns SHOP-2 red")]
+#[case("--mutant persistence-off --guarantee SHOP-2", 5, "no selected mistake turns SHOP-2 red")]
 #[case("--mutant wrong-quorum --baseline skip", 4, "does not apply")]
 #[case("--mutant open-prt", 2, "did you mean open-port?")]
 fn a_narrowed_run_judges_what_it_names(#[case] flags: &str, #[case] exit: i32, #[case] words: &str) {
     shop().run(&format!("mutate shop {flags}")).is(exit, &[words]);
 }
 
-#[test]
-fn a_red_system_gets_no_mistake() {
-    let answer = red_shop().run("mutate shop");
+#[rstest]
+fn a_red_system_gets_no_mistake(#[values("run", "skip")] baseline: &str) {
+    let answer = red_shop().run(&format!("mutate shop --baseline {baseline}"));
     answer.is(1, &["No mistake was tried", "redis-conformance verify shop", "the baseline must be green first"]);
     assert!(!answer.output.contains("under mutants"), "{}", answer.output);
 }
@@ -93,4 +93,27 @@ fn a_published_port_of_compose_is_noticed_and_ignored_options_are_not_counted() 
     let shop = Repository::of(&[("compose.yaml", compose), ("a.feature", feature), ("redis-conformance.yaml", config)]);
     shop.run("mutate shop --mutant open-port --mutant other-eviction-policy")
         .is(0, &["turns SHOP-6 red", "ignores or overrides the options"]);
+}
+
+#[test]
+#[ignore = "slow: waits for failovers that do not come"]
+fn a_failover_notices_the_mistakes_of_a_sentinel_set() {
+    let feature = "Feature: Failover
+@SHOP-7
+Rule: A replica takes over
+Scenario: the master stays away
+Given Redis runs
+Then every Redis refuses clients without the password
+When the master is stopped
+Then another Redis is master within 15 seconds
+";
+    let shop =
+        Repository::of(&[("a.feature", feature), ("redis-conformance.yaml", "systems: {shop: {features: a.feature, manifests: k8s}}\n")]);
+    shop.shell(&format!("cp -R '{}/fixtures/repositories/tick-while-master-returns-empty-ok' k8s", env!("CARGO_MANIFEST_DIR"))).passes();
+    let report = shop.run("mutate shop --mutant wrong-quorum --mutant no-failover --mutant no-password --format json").json();
+    assert_eq!(
+        pairs(&report["mistakes"], "mutant", "fate"),
+        ["wrong-quorum killed", "no-failover killed", "no-password killed"],
+        "{report:#}"
+    );
 }

@@ -38,7 +38,8 @@ fn a_stopped_redis(#[case] steps: &str, #[case] exit: i32) {
 
 #[test]
 fn a_failed_start_is_an_error_and_the_run_goes_on_with_a_repaired_copy() {
-    let repository = system(&SINGLE.replace("--appendfsync", "--appendfsyn"), "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"");
+    let repository =
+        system(&SINGLE.replace("--appendfsync", "--appendfsyn"), "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"");
     repository.commit();
     repository.run("verify own").is(1, &["error[misspelt-setting]", "OWN-1  It holds", "on a repaired copy"]);
     repository.shell("git diff --quiet").passes();

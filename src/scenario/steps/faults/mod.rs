@@ -72,11 +72,20 @@ impl World {
                 run.await_masters(None).await?;
             }
             Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
-            Ok(run.update_fault(|fault| fault.outlived_grace))
+            Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
         };
+        if kind == FaultKind::Stop && self.stage.case.is_built_in() && self.stage.redis_object()?.made_for().is_some() {
+            return Err(Failure::skipped(
+                "an operator would replace the stopped pod; test its failover with `verify PATH --event failover`",
+            ));
+        }
         // A Compose service that is stopped keeps its container.
         let like = if kind == FaultKind::Stop && self.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
-        if self.inject_with(Some(like.event()), inject).await? {
+        let (outlived_grace, was_graceful) = self.inject_with(Some(like.event()), inject).await?;
+        if was_graceful {
+            self.not_asked("a crash".into(), "was not tested: this cluster can only end the pod gracefully");
+        }
+        if outlived_grace {
             self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
         }
         let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !self.stage.case.is_built_in();

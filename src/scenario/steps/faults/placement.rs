@@ -207,6 +207,7 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
 /// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates`, and not on an ephemeral volume.
 #[then("each Redis has the claim that it had")]
 async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
+    world.premise_of_change();
     let (redis, target) = (world.stage.redis()?, world.stage.target().await?);
     let pods = world.stage.redis_pods().await?;
     let mut now = BTreeSet::new();

@@ -4,7 +4,7 @@ use super::node::last_victim;
 use crate::{
     base::wait::{Look, Until},
     manifest::{json::list, roles::ServicePort},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, Premise, Step, World},
     survival::{run::Run, view::Member},
     targets::Target,
 };
@@ -113,6 +113,9 @@ async fn it_is_restarted(world: &mut World) -> Step {
     let limit = limit + grace_of(world, "livenessProbe")?;
     let (run, since) = (world.run().await?, world.fault_began()?);
     let victim = last_victim(&run)?;
+    // Any other fault restarts it without the probe.
+    let is_silent = run.is_held(&victim) && !run.has_stopped_pods() || world.data.refusing_since.is_some();
+    world.premise(Premise::AtLeastOne("frozen or isolated Redis"), is_silent);
     let poll = || async { Ok(if has_restarted(&run, &victim).await? { Look::Ready(()) } else { Look::NotYet("it was not".into()) }) };
     let wait = Until::within(with_slack(limit).saturating_sub(since.elapsed())).on(run.target().changes());
     let restarted = wait.met::<_, Failure, _>(format!("{} to be restarted", victim.pod), poll).await;

@@ -113,8 +113,10 @@ impl World {
     /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
     pub(super) async fn run_block(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
         if self.engine.run.is_some() {
-            // Commands may delete data on purpose.
-            self.grounds.allows_loss = true;
+            let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
+            self.grounds.block_flushes |= has(&["flushall", "flushdb"]);
+            // These commands may delete data on purpose.
+            self.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "rm", "cp", "mv", "delete", "scale"]);
             self.first_sync_is_over().await?;
             let begin = async |run: &Run| {
                 run.begin_fault(&[run.master()], "");

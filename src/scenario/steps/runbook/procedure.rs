@@ -134,7 +134,12 @@ async fn check_restore(world: &mut World, if_ignored: Failure) -> Step {
     if comparison.is_whole() {
         let run = world.run().await?;
         let is_lost = |writes: &Writes| writes.outcome == WriteOutcome::Lost;
-        let lost_later_writes = run.observation.borrow().shards.iter().all(|shard| shard.writes.iter().any(is_lost));
+        // A failover alone loses the last writes. Only a restore loses the first.
+        let is_replaced = |writes: &[Writes]| {
+            let first = writes.iter().find(|writes| !matches!(writes.outcome, WriteOutcome::Failed(_)));
+            first.is_some_and(is_lost) || world.grounds.block_flushes && writes.iter().any(is_lost)
+        };
+        let lost_later_writes = run.observation.borrow().shards.iter().all(|shard| is_replaced(&shard.writes));
         world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
         world.grounds.allows_loss = true;
         return Ok(());

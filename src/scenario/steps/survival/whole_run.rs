@@ -36,6 +36,11 @@ impl World {
         let plan = Plan { usage: Arc::new(applications.usage(&run.plan.redis, stated, !config.all_findings)), ..run.plan.clone() };
         let mut findings = self.diagnose(&plan, &observation, &symptoms).await.findings;
         findings.retain(|finding| is_proven(finding, observation.stall.is_some()));
+        // A variant overrides settings on purpose.
+        let written = self.stage.written()?.hashes();
+        if self.stage.case.subject.manifests().await.is_ok_and(|own| own.hashes() != written) {
+            findings.retain(|finding| !rules::is_override(finding));
+        }
         Ok(findings.into_iter().map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding }).collect())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::{manifest::ObjectKey, scenario::steps::Step, survival::run::peers, verdicts::Qualifier};
+use cucumber::gherkin::StepType;
 
 /// What must have happened for a check to prove anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +21,9 @@ impl Premise {
     /// Why a scenario without it is not tested.
     pub(crate) fn reason(&self) -> String {
         match self {
-            Self::Failover => "no other Redis became master, so no failover was tried".into(),
+            Self::Failover => {
+                "no other Redis became master, so no failover was tried; keep the master away with: When the master is stopped".into()
+            }
             Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
             Self::Change => "nothing happened to Redis before the check; add a step such as: When Redis is killed".into(),
             Self::AtLeastOne(what) => format!("there was no {what} to check"),
@@ -37,6 +40,8 @@ pub(crate) struct Grounds {
     pub(crate) not_asked: Vec<Qualifier>,
     /// A step has deleted the data on purpose.
     pub(in crate::scenario::steps) data_was_deleted: bool,
+    /// A block of commands has `FLUSHALL` or `FLUSHDB`, which Redis may have refused.
+    pub(in crate::scenario::steps) block_flushes: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
 }
@@ -54,8 +59,17 @@ impl World {
         }
     }
 
+    /// States that a check is about what a fault or an earlier `When` step has left.
+    pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
+        let follows_an_action = self.stage.case.scenario.steps[..self.step].iter().any(|step| step.ty == StepType::When);
+        self.premise(Premise::Change, follows_an_action || self.fault.began.is_some());
+    }
+
     /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence that begins with the member.
     pub(crate) fn not_asked(&mut self, member: String, why: &str) {
+        if self.recommendations.is_beyond_the_guarantee() {
+            return self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
+        }
         let qualifier = Qualifier::NotAsked { reason: format!("{member} {why}"), member };
         if !self.grounds.not_asked.contains(&qualifier) {
             self.grounds.not_asked.push(qualifier);
