@@ -26,7 +26,7 @@ use crate::{
         run::{Keeping, add_other_findings},
         selection::{Choice, Subjects},
     },
-    verdicts::{Exit, ScenarioResult, Verdict, survival::Event},
+    verdicts::{Exit, ScenarioResult, Verdict, is_generic, survival::Event},
 };
 use anyhow::Context as _;
 use bytesize::ByteSize;
@@ -385,11 +385,11 @@ impl Verify {
 
     fn takes_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
         let mut events = scenario.tags.iter().filter_map(|tag| tag.parse::<Event>().ok());
-        if guarantee.starts_with("GEN-") && events.clone().next().is_none() {
+        if is_generic(guarantee) && events.clone().next().is_none() {
             // The feature of a use runs only when it is asked for.
             let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
             !self.what.selection().limited_by().is_empty() || self.tags.as_ref().is_some_and(is_tagged)
-        } else if guarantee.starts_with("GEN-") {
+        } else if is_generic(guarantee) {
             events.any(|event| self.takes(event, config))
         } else {
             self.takes_defaults() || events.any(|event| self.allows(event))

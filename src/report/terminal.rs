@@ -364,8 +364,9 @@ fn row(out: &mut String, name: &str, text: &str, style: &Style) {
 fn continued(command: &str, room: usize) -> String {
     let Some(words) = shlex::split(command).filter(|_| Style::columns(command) > room) else { return command.to_owned() };
     let mut lines: Vec<String> = Vec::new();
-    // A flag stays with its value.
-    for group in words.chunk_by(|flag, value| flag.starts_with("--") && !value.starts_with("--")) {
+    // A flag stays with its value if both fit.
+    let fits = |flag: &str, value: &str| Style::columns(&shell_words([flag, value].into_iter())) + 2 <= room;
+    for group in words.chunk_by(|flag, value| flag.starts_with("--") && !value.starts_with("--") && fits(flag, value)) {
         let group = shell_words(group.iter().map(String::as_str));
         match lines.last_mut() {
             Some(last) if Style::columns(last) + 1 + Style::columns(&group) + 2 <= room => last.extend([" ", group.as_str()]),

@@ -165,6 +165,11 @@ pub struct Verdict {
     pub(crate) other_findings: Vec<Reported>,
 }
 
+/// Whether this is the id of a guarantee that `verify PATH` tests on any manifests.
+pub(crate) fn is_generic(guarantee: &str) -> bool {
+    guarantee.starts_with("GEN-")
+}
+
 impl Verdict {
     /// Whether every selected scenario and every fault of its event ran. Only then is a heading green.
     pub(crate) fn is_fully_tested(&self) -> bool {

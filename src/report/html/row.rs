@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     report::{Run, first_large, style::seconds, survival, terminal::notes},
-    verdicts::{Guarantee, REFUTED, Reported, ScenarioResult, survival::Survivals},
+    verdicts::{Guarantee, REFUTED, Reported, ScenarioResult, is_generic, survival::Survivals},
 };
 use maud::{Markup, html};
 use std::collections::BTreeSet;
@@ -49,9 +49,8 @@ pub(super) struct Row<'a> {
 /// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the test of some events, and has no row.
 pub(super) fn groups<'a>(run: &'a Run, guarantees: &'a [Guarantee<'a>], findings: &[Reported]) -> Vec<Group<'a>> {
     let mut groups: Vec<Group<'a>> = run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
-    let is_only_events = |guarantee: &Guarantee<'_>| {
-        guarantee.id.starts_with("GEN-") && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
-    };
+    let is_only_events =
+        |guarantee: &Guarantee<'_>| is_generic(&guarantee.id) && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some());
     for guarantee in guarantees.iter().filter(|guarantee| !is_only_events(guarantee)) {
         let (system, row) = (guarantee.system, Row::of_guarantee(guarantee));
         match groups.iter_mut().find(|group| group.system == system && group.title == guarantee.feature) {

@@ -236,7 +236,7 @@ impl Case {
     /// Whether the feature is for any manifest set, so that nothing is promised but by the manifests.
     #[must_use]
     pub fn is_generic(&self) -> bool {
-        self.guarantee.starts_with("GEN-")
+        crate::verdicts::is_generic(&self.guarantee)
     }
 
     /// Whether the guarantee is of a document that comes with the program, and not of a user's own feature.

@@ -1,6 +1,6 @@
 //! Injects one fault on its victims, with proof that it happened, and heals the faults that do not heal by themselves.
 
-use super::{Run, stop::Barrier};
+use super::Run;
 use crate::{
     survival::{
         Error, Event, Result, fault,
@@ -78,6 +78,16 @@ pub(super) enum Lasting {
     Cordoned(String),
     Stopped(String),
     Away(Barrier),
+}
+
+/// What keeps stopped pods away.
+pub(super) enum Barrier {
+    /// They are deleted, and their workload cannot replace them. `None` if an earlier fault has seen to that.
+    Workload(Option<fault::Suspension>),
+    /// They are deleted, and these nodes take no pods. An operator would undo a change of its workload.
+    Nodes(Vec<String>),
+    /// They stay frozen, and are replaced when the fault is healed.
+    Frozen,
 }
 
 /// Sends PING from within a container. A refusal is an answer; only silence is none.

@@ -1,27 +1,20 @@
 //! The fault `stopped`: a pod ends and stays away until the fault is healed. The event `failover` uses it too.
 
-use super::{Run, inject::Lasting};
+use super::{
+    Run,
+    inject::{Barrier, Lasting},
+};
 use crate::{
     manifest::{Object, ObjectKey, json},
     survival::{
         Error, Result, fault,
-        fault::{Deletion, FaultError, Suspension},
+        fault::{Deletion, FaultError},
         view::Member,
     },
     targets::{Capability, TargetError},
 };
 use futures::future::try_join_all;
 use serde_json::Value;
-
-/// What keeps stopped pods away.
-pub(super) enum Barrier {
-    /// They are deleted, and their workload cannot replace them. `None` if an earlier fault has seen to that.
-    Workload(Option<Suspension>),
-    /// They are deleted, and these nodes take no pods. An operator would undo a change of its workload.
-    Nodes(Vec<String>),
-    /// They stay frozen, and are replaced when the fault is healed.
-    Frozen,
-}
 
 impl Run {
     /// Stops the pods of the victims, which belong to one workload. They crash if the target can freeze them, or else end gracefully.

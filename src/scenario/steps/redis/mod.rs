@@ -13,7 +13,6 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         stage::{live::volume_at, names},
-        world::runtime::Instance,
     },
     survival::{
         replies,
@@ -47,18 +46,18 @@ impl World {
     /// One setting of the first master. Other masters count as not asked.
     pub(super) async fn setting(&mut self, name: &str) -> Step<String> {
         let master = self.first_master().await?;
-        self.setting_of(&master, name).await
+        self.setting_of(&master.endpoint, name).await
     }
 
-    async fn setting_of(&mut self, redis: &Instance, name: &str) -> Step<String> {
-        self.setting_if_known(&redis.endpoint, name).await?.ok_or_else(|| Failure::violated(format!("Redis knows no setting {name}")))
+    async fn setting_of(&mut self, endpoint: &Endpoint, name: &str) -> Step<String> {
+        self.setting_if_known(endpoint, name).await?.ok_or_else(|| Failure::violated(format!("Redis knows no setting {name}")))
     }
 
     /// Fails with every master whose setting does not fit. `wanted` ends the message.
     async fn each_master_has(&mut self, name: &str, wanted: &str, fits: impl Fn(&str) -> bool) -> Step {
         let (masters, mut seen, mut places) = (self.every_master().await?, Vec::new(), Vec::new());
         for master in &masters {
-            let value = self.setting_of(master, name).await?;
+            let value = self.setting_of(&master.endpoint, name).await?;
             if !fits(&value) {
                 seen.push(format!("{value:?}{}", master.among(&masters)));
                 places.push(master.place_of_setting(name));
@@ -190,7 +189,7 @@ struct Listing {
 async fn data_directories(world: &mut World) -> Step<Vec<Listing>> {
     let (masters, mut listings) = (world.every_master().await?, Vec::new());
     for master in &masters {
-        let path = world.setting_of(master, "dir").await?;
+        let path = world.setting_of(&master.endpoint, "dir").await?;
         let names = world.stage.ask(&master.container, &["ls", "-A", &path]).await?.lines().map(ToOwned::to_owned).collect();
         listings.push(Listing { label: format!("{path}{}", master.among(&masters)), path, names });
     }
@@ -328,7 +327,7 @@ async fn it_cannot_gain_privileges(world: &mut World) -> Step {
 /// The pod of each Redis, and the status of its process: the first one in its container, or one that a script has started.
 async fn process_statuses(world: &mut World) -> Step<Vec<(String, String)>> {
     let mut statuses = Vec::new();
-    for Instance { name, container, .. } in world.every_redis().await? {
+    for (name, container) in world.every_redis().await?.into_iter().map(|redis| (redis.name, redis.container)) {
         // A process may exit before its status is read.
         let all = world.stage.ask(&container, &["sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null || true"]).await?;
         statuses.push((name, only_redis(&all).map_err(|why| Failure::broken(format!("{why} in {container}")))?));
