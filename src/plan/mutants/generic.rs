@@ -88,7 +88,11 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "limit-below-maxmemory",
         guarantee: "GEN-11",
         what: "a memory limit of half of maxmemory",
-        change: Change::Objects(|all| set_in_redis(all, "/resources/limits/memory", json!("256Mi"))),
+        change: Change::Objects(|all| {
+            // The API server refuses a request above the limit.
+            set_in_redis(all, "/resources/requests/memory", json!("256Mi"));
+            set_in_redis(all, "/resources/limits/memory", json!("256Mi"))
+        }),
         killer: Killer { step: "is kept as far as the manifests promise", message: "OOM-killed" },
     },
     Mutant {
