@@ -95,7 +95,6 @@ impl<'p> ContainerStatus<'p> {
         matches!(self.state, ContainerState::Running { .. })
     }
 
-    #[cfg(feature = "kube")]
     pub(crate) fn running_since(&self) -> Option<std::time::SystemTime> {
         if let ContainerState::Running { since } = self.state { crate::base::time::read(since) } else { None }
     }

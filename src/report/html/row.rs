@@ -2,6 +2,7 @@
 
 use super::{
     Page,
+    card::Card,
     mark::Mark,
     picture::Picture,
     scenario, svg,
@@ -182,7 +183,7 @@ fn filter(page: &Page<'_>) -> Markup {
 fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
     let history = charted.max_by_key(|scenario| scenario::outage(scenario)).and_then(|scenario| scenario.history.as_deref());
-    let problems: Vec<Markup> = page.cards.iter().filter(|card| card.concerns(row)).map(|card| card.link()).collect();
+    let problems: Vec<Markup> = page.cards.iter().filter(|card| card.concerns(row)).map(Card::link).collect();
     let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
     html! {
         details class={ "row " (row.mark.class()) } open[has_room && row.guarantee.is_some() && history.is_some()] {

@@ -174,7 +174,7 @@ impl Runner {
             match self.tick(index, case, &mut world).await {
                 Ok(earned) => tick = earned,
                 Err(why) => {
-                    (outcome, failure) = (why.clone().at(begun.first().map(|step| step.text.clone()).unwrap_or_default()), Some(why))
+                    (outcome, failure) = (why.clone().at(begun.first().map(|step| step.text.clone()).unwrap_or_default()), Some(why));
                 }
             }
         }

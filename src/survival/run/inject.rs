@@ -83,7 +83,7 @@ pub(super) enum Lasting {
 /// What keeps stopped pods away.
 pub(super) enum Barrier {
     /// They are deleted, and their workload cannot replace them. `None` if an earlier fault has seen to that.
-    Workload(Option<fault::Suspension>),
+    Workload(Option<Box<fault::Suspension>>),
     /// They are deleted, and these nodes take no pods. An operator would undo a change of its workload.
     Nodes(Vec<String>),
     /// They stay frozen, and are replaced when the fault is healed.

@@ -83,7 +83,9 @@ impl Run {
             return Ok(Barrier::Frozen);
         }
         if self.plan.resource().is_none() && fault::can_suspend(workload) {
-            return Ok(Barrier::Workload(fault::suspend_replacement(target, workload, &self.deployment.pod(victim).json).await?));
+            return Ok(Barrier::Workload(
+                fault::suspend_replacement(target, workload, &self.deployment.pod(victim).json).await?.map(Box::new),
+            ));
         }
         match target.capability(Capability::NodeFaults).await {
             Err(TargetError::Unsupported(_)) => return Ok(Barrier::Frozen),

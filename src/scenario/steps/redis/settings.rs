@@ -158,14 +158,14 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     let redis = world.stage.redis()?.role;
     if let Some(written) = redis.maxmemory().filter(|_| world.stage.reads_only_files) {
-        return world.stage.memory_limit(&redis.server.id, "")?.map_or(Ok(()), |limit| limit.is_above(written, ""));
+        return world.stage.memory_limit(&redis.server.id, "")?.map_or(Ok(()), |limit| limit.must_exceed(written, ""));
     }
     let (masters, mut failures) = (world.every_master().await?, Vec::new());
     for master in &masters {
         let on = master.among(&masters);
         let Some(limit) = world.stage.memory_limit(&master.server.id, &on)? else { continue };
         let maxmemory = world.setting_at(&master.endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes);
-        failures.extend(limit.is_above(maxmemory, &on).err());
+        failures.extend(limit.must_exceed(maxmemory, &on).err());
     }
     Failure::all(failures)
 }
@@ -176,7 +176,7 @@ struct MemoryLimit {
 }
 
 impl MemoryLimit {
-    fn is_above(self, maxmemory: Option<u64>, on: &str) -> Step {
+    fn must_exceed(self, maxmemory: Option<u64>, on: &str) -> Step {
         let Self { bytes, place } = self;
         match maxmemory.unwrap_or(0) {
             most if (1..bytes).contains(&most) => Ok(()),
