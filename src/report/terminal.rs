@@ -4,7 +4,7 @@ use super::{
     Extras, Run, Style,
     causes::{Reason, ids, reason_of, reasons, step_and_message, word},
     caveats, diagnostic,
-    problems::{self, Problem, Source},
+    problems::{self, Problem, Source, Urgency},
     remarks,
     style::{Paint, harmless, plural, seconds},
     survival, violation,
@@ -77,7 +77,8 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
         }
         if !blocked.is_empty() {
             let ids: Vec<&str> = blocked.iter().map(|guarantee| guarantee.id.as_str()).collect();
-            let text = format!("blocked by {}: {}", references(&blocked, &problems), ids.join(", "));
+            let errors = problems.iter().filter(|(_, problem)| problem.urgency != Urgency::Warning);
+            let text = format!("blocked by {}: {}", references(&blocked, errors), ids.join(", "));
             let _ = writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(BLOCKED.1, BLOCKED.0)), &text));
         }
     }
@@ -164,8 +165,8 @@ fn what_to_fix(out: &mut String, run: &Run, problems: &[Numbered<'_, '_>], style
 }
 
 /// The numbers of the problems that affect any of these guarantees: `[1] [3]`.
-fn references(guarantees: &[&Guarantee<'_>], problems: &[Numbered<'_, '_>]) -> String {
-    let own = problems.iter().filter(|(_, problem)| guarantees.iter().any(|guarantee| problem.affects(guarantee)));
+fn references<'p, 'g: 'p, 'v: 'g>(guarantees: &[&Guarantee<'_>], problems: impl IntoIterator<Item = &'p Numbered<'g, 'v>>) -> String {
+    let own = problems.into_iter().filter(|(_, problem)| guarantees.iter().any(|guarantee| problem.affects(guarantee)));
     diagnostic::references(&own.map(|(index, _)| *index).collect::<Vec<_>>())
 }
 

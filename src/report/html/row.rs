@@ -2,7 +2,6 @@
 
 use super::{
     Page,
-    card::Card,
     mark::Mark,
     picture::Picture,
     scenario, svg,
@@ -183,7 +182,7 @@ fn filter(page: &Page<'_>) -> Markup {
 fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
     let history = charted.max_by_key(|scenario| scenario::outage(scenario)).and_then(|scenario| scenario.history.as_deref());
-    let problems: Vec<Markup> = page.cards.iter().filter(|card| card.concerns(row)).map(Card::link).collect();
+    let problems: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
     let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
     html! {
         details class={ "row " (row.mark.class()) } open[has_room && row.guarantee.is_some() && history.is_some()] {
@@ -193,7 +192,7 @@ fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
                     (prose(&row.text))
                     @for line in &row.measured { " " span.measured { (prose(line)) } }
                     @if !row.qualifiers.is_empty() || !problems.is_empty() {
-                        " " span.tags { @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " } @for link in &problems { (link) " " } }
+                        " " span.tags { @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " } @for card in &problems { (card.link()) " " } }
                     }
                 }
                 " " span.outage { (row.down.as_deref().unwrap_or_default()) @if let Some(history) = history.filter(|_| row.down.is_some()) { (svg::sparkline(&Picture::of(history))) } }
