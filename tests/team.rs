@@ -63,6 +63,7 @@ fn main() -> ExitCode {
     let trials = trials![
         guarantees_and_events_are_listed_without_a_run,
         a_filter_runs_only_its_test,
+        the_events_of_a_system_get_its_values,
         an_empty_dir_fails_with_its_line,
         a_tolerated_loss_is_named,
         a_limit_of_the_target_is_never_a_pass,
@@ -113,6 +114,17 @@ fn guarantees_and_events_are_listed_without_a_run() {
     let list = expect(&mut team.test(&["--list", "local::"]), 0, &names);
     assert_eq!(list.matches(": test").count(), 4 + 8 + 1, "{list}");
     assert!(!team.0.path().join(".redis-conformance").exists());
+}
+
+fn the_events_of_a_system_get_its_values() {
+    let team = Team::new("systems: {shop: {features: shop.feature, manifests: k8s, set: cache=true}}", "");
+    let (chart, template) = (team.0.path().join("k8s"), format!("{{{{- if .Values.cache }}}}\n{REDIS}\n{{{{- end }}}}"));
+    fs::create_dir(chart.join("templates")).expect("a folder");
+    fs::write(chart.join("Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 1.0.0\n").expect("written");
+    fs::write(chart.join("templates/redis.yaml"), template).expect("written");
+    for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
+        expect(&mut team.test(&[name]), 0, &["1 passed; 0 failed"]);
+    }
 }
 
 fn a_filter_runs_only_its_test() {

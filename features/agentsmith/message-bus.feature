@@ -1,70 +1,70 @@
 Feature: Redis as the ephemeral message bus of agentsmith
-  What the document "Redis Deployment + Service" promises: a bus that may lose its streams, but not its service.
+  The guarantees of the document "Redis Deployment + Service". The bus may lose its streams, but must work again after a restart.
 
   @BUS-1
-  Rule: One replica of redis:7-alpine with 256mb, allkeys-lru and no snapshots, in agentsmith
+  Rule: One replica of redis:7-alpine runs in agentsmith, with 256mb, allkeys-lru and no snapshots
     Section "Redis Deployment".
 
-    Scenario: the manifests say so
+    Scenario: the manifests have this replica count, namespace and image
       Given the manifests
       Then Redis has 1 replica in namespace "agentsmith"
       And its image is "redis:7-alpine"
 
     @shared
-    Scenario Outline: the running Redis has <setting> "<value>"
+    Scenario Outline: the running Redis has <setting> <value>
       Given Redis runs
-      Then Redis answers CONFIG GET "<setting>" with "<value>"
+      Then the setting "<setting>" of each Redis is <value>
 
       Examples:
-        | setting          | value       |
-        | maxmemory        | 268435456   |
-        | maxmemory-policy | allkeys-lru |
-        | save             |             |
+        | setting          | value         |
+        | maxmemory        | 256mb         |
+        | maxmemory-policy | "allkeys-lru" |
+        | save             | ""            |
 
   @BUS-2
   Rule: There is no persistent volume and no claim
     Section "No PersistentVolume".
 
-    Scenario: no object is or asks for a volume that persists
+    Scenario: the manifests have no persistent storage
       Given the manifests
       Then no object is a PersistentVolume or a claim, or asks for one
 
   @BUS-3
   Rule: Nothing is ever written to disk
-    Section "No PersistentVolume": pure in-memory mode. Redis' own default would save after 60 s and 10,000 writes.
+    Section "No PersistentVolume": pure in-memory mode. By default Redis would save after 60 seconds and 10,000 writes.
 
     @long @waits
-    Scenario: 20,000 writes, the time of the default rule, and a SIGTERM leave no file
+    Scenario: no file is written after 20,000 writes, a minute and a SIGTERM
       Given Redis runs
       When 20000 keys are written
-      And the 60 seconds of the default save rule have passed
+      And 65 seconds have passed
       Then the data directory is empty
       When Redis is terminated
-      Then the log of the ended Redis tells that it saved nothing
+      Then the log shows that Redis saved nothing at shutdown
 
   @BUS-4
   Rule: A restart of Redis loses streams, groups and pending entries
-    Section "Goal": in-flight jobs are lost, an accepted trade.
+    Section "Goal": in-flight jobs are lost, which the document accepts.
 
     @demo
-    Scenario Outline: the Redis pod is <ended>
+    Scenario Outline: the Redis pod is <fault>
       Given Redis runs
       And clients have written streams
-      When Redis is <ended>
+      When Redis is <fault>
       Then Redis is ready within 60 seconds
       And all acknowledged writes are lost
 
       Examples:
-        | ended   |
+        | fault   |
         | deleted |
         | killed  |
 
   @BUS-5
-  Rule: After a restart clients connect again and new jobs run
-    Section "Goal": the bus may lose its streams but not its service.
+  Rule: After a restart, clients reconnect and new jobs run
+    Section "Goal": the bus may lose its streams, but must work again.
 
     @demo
-    Scenario: a job in flight is reported lost, a later one completes
+    Scenario: a job in flight is reported lost, and a later one completes
       Given Redis runs
       And the dispatcher is ready
       And a job is in flight
@@ -74,20 +74,20 @@ Feature: Redis as the ephemeral message bus of agentsmith
       And a new job completes
 
     @variant
-    Scenario: the way to Redis is cut for a while, which is no restart
+    Scenario: a network outage does not restart Redis
       Given Redis runs
       And clients have written streams
       And the dispatcher is ready
       And a job is in flight
       When Redis is isolated
-      And a job is submitted in vain
+      And a job is submitted during the outage
       And the fault is healed
       Then Redis was not restarted
       And no acknowledged writes are lost
       And a new job completes
 
     @variant @long @waits
-    Scenario: the dispatcher waits for jobs again after a long outage
+    Scenario: the dispatcher listens for jobs again after a long outage
       Given Redis runs
       And the dispatcher is ready
       When Redis refuses connections for 10 seconds
@@ -95,37 +95,37 @@ Feature: Redis as the ephemeral message bus of agentsmith
       And a new job completes
 
   @BUS-6
-  Rule: Requests of 100m and 128Mi, limits of 500m and 384Mi leave head-room over 256mb
+  Rule: Redis requests 100m and 128Mi, and its limits of 500m and 384Mi leave headroom above 256mb
     Section "Definition of Done".
 
-    Scenario: the manifests say so
+    Scenario: the manifests have these requests and limits
       Given the manifests
       Then Redis requests "100m" of cpu and "128Mi" of memory
       And Redis is limited to "500m" of cpu and "384Mi" of memory
 
     @long
-    Scenario: a full store under churn and with 64 MB of output buffers is not killed for memory
+    Scenario: a full, fragmented Redis with 64 MB of output buffers is not OOM-killed
       Given Redis runs
       And memory limits are enforced
       When the store is filled, fragmented, and clients hold 64 MB of unread replies
-      Then Redis was not killed for memory
-      And it is told how much more it takes until Redis is killed
+      Then Redis was not OOM-killed
+      And the report shows how many MB of unread replies get Redis OOM-killed
 
   @BUS-7
-  Rule: redis-cli ping decides on liveness (10/15/3) and readiness (5/10/3)
+  Rule: The liveness and readiness probes run redis-cli ping and detect a frozen Redis
     Section "Redis Deployment".
 
-    Scenario: the manifests say so
+    Scenario: the manifests have these probes
       Given the manifests
-      Then the liveness probe runs "redis-cli ping" after 10, each 15 and for at most 3 seconds
-      And the readiness probe runs "redis-cli ping" after 5, each 10 and for at most 3 seconds
+      Then the liveness probe runs "redis-cli ping" with a delay of 10, a period of 15 and a timeout of 3 seconds
+      And the readiness probe runs "redis-cli ping" with a delay of 5, a period of 10 and a timeout of 3 seconds
 
     @long @waits
     Scenario: a frozen Redis leaves the Service and is restarted in time
       Given Redis runs
       When Redis is frozen
-      Then it leaves the Service within the time that its readiness probe gives
-      And it is restarted within the time that its liveness probe and grace period give
+      Then the pod leaves the Service within the time that its readiness probe allows
+      And the container is restarted within the time that its liveness probe and grace period allow
       And Redis is ready within 60 seconds
 
   @BUS-8
@@ -133,9 +133,9 @@ Feature: Redis as the ephemeral message bus of agentsmith
     Section "Redis Deployment".
 
     @shared
-    Scenario: the process has that user and no way up
+    Scenario: the process runs as that user and cannot gain privileges
       Given Redis runs
-      And users are kept apart
+      And runAsUser is enforced
       Then the process of Redis runs as user 999
       And it cannot gain privileges
 
@@ -144,15 +144,15 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Then Redis must not run as root and must not escalate its privileges
 
   @BUS-9
-  Rule: Redis is reached inside the cluster only
+  Rule: Redis is reachable only inside the cluster
     Section "Redis Service": never exposed outside.
 
-    Scenario: nothing exposes it
+    Scenario: no object exposes Redis
       Given the manifests
       Then no object exposes Redis outside the cluster
 
   @BUS-10
-  Rule: redis:6379 and redis.agentsmith.svc.cluster.local:6379 answer, and the secret says so
+  Rule: Redis answers at redis:6379 and redis.agentsmith.svc.cluster.local:6379, and the Secret has its address
     Sections "Redis Service", "Connection String".
 
     @shared
@@ -166,34 +166,34 @@ Feature: Redis as the ephemeral message bus of agentsmith
         | redis.agentsmith.svc.cluster.local |
 
     @shared
-    Scenario: the secret's address answers
+    Scenario: Redis answers at the address in the Secret
       Given Redis runs
       Then the key "redis-url" of the secret "agentsmith-secrets" is "redis://redis:6379"
       And PING from a client pod to that address is answered with PONG
 
   @BUS-11
-  Rule: Under pressure the least recently used keys go first, and writes go on
-    Section "maxmemory-policy: allkeys-lru". "Old stream entries are evicted" is refuted: whole keys are.
+  Rule: A full Redis evicts the least recently used keys and keeps accepting writes
+    Section "maxmemory-policy: allkeys-lru". "Old stream entries are evicted" is wrong: Redis evicts whole keys.
 
-    Scenario: idle keys are the large majority of what is evicted
+    Scenario: most evicted keys were idle
       Given Redis runs
       When keys are written until more than 1000 have been evicted, while half of the keys are read again and again
       Then no write was refused
       And at least 80 percent of the evicted keys had been idle
-      And used memory stays within maxmemory and one write
+      And used memory exceeds maxmemory by at most one value
 
     @variant
-    Scenario: a stream loses no single entry
+    Scenario: streams are evicted whole, never in part
       Given Redis runs
       When streams are written until more than 1000 keys have been evicted
       Then each stream is whole or gone
 
   @BUS-12
-  Rule: A job's stream lives two hours at most, and is deleted when the job ends
+  Rule: A job's stream expires within two hours, and is deleted when the job ends
     Section "No PersistentVolume".
 
     @shared
-    Scenario: the time to live is set with the first entry and kept by the later ones
+    Scenario: the first entry sets the TTL, and later entries do not renew it
       Given Redis runs
       And the dispatcher is ready
       When a job is in flight
@@ -207,10 +207,10 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Then its stream is gone
 
   @BUS-13
-  Rule: The base lists its nine resources, and apply -k overlays/dev brings up a Redis that answers
+  Rule: The base lists its nine resources, and apply -k overlays/dev deploys a Redis that answers
     Sections "Registering in Kustomize Base", "Verification".
 
-    Scenario: the base lists them
+    Scenario: the base lists the nine resources
       Given the manifests
       Then the kustomization "base" lists
         | resource                       |
@@ -225,33 +225,33 @@ Feature: Redis as the ephemeral message bus of agentsmith
         | configmap/agentsmith-config.yaml |
 
     @deploys
-    Scenario: the development overlay answers
+    Scenario: Redis answers in the dev overlay
       When the variant "dev" is applied
-      Then every pod has the account and the configuration that it asks for
+      Then every pod has its ServiceAccount, ConfigMaps and Secrets
       And Redis is ready within 60 seconds
       And PING from a client pod to "redis" port 6379 is answered with PONG
 
   @BUS-14
-  Rule: Persistence can come later: append-only file and claim
-    Section "No PersistentVolume": "one config change". Literally refuted: a volume of root's refuses user 999, and a rollout runs two Redis.
+  Rule: Persistence can be added later with an append-only file and a claim
+    Section "No PersistentVolume": "one config change". That alone is not enough: user 999 cannot write to a volume that root owns, and a rollout runs two Redis.
 
     @variant
-    Scenario: the literal change on a volume that belongs to root
+    Scenario: only the document's change is made, and root owns the volume
       Given a cluster whose new volumes belong to root
       When the manifests are applied with the document's change alone
-      Then Redis may not write and does not start, unless its manifests let it write to a volume of root's
+      Then Redis does not start for lack of permission, unless it runs as root or has an fsGroup
 
     @variant
-    Scenario Outline: the variant with persistence keeps the streams when the Redis pod is <ended>
+    Scenario Outline: the variant with persistence keeps the streams when the Redis pod is <fault>
       Given a cluster whose new volumes belong to root
       And Redis runs from the variant "persistence"
       And clients have written streams
-      When Redis is <ended>
+      When Redis is <fault>
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
       Examples:
-        | ended   |
+        | fault   |
         | deleted |
         | killed  |
 
@@ -259,17 +259,17 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Given Redis runs from the variant "persistence"
       And clients keep writing streams
       When Redis is rolled out
-      Then never did two Redis serve at once
+      Then no two Redis served at the same time
       And no acknowledged writes are lost
 
   @BUS-15
-  Rule: One replica has no failover
+  Rule: A single replica has no failover
     Section "Single Replica".
 
-    Scenario: the bus is out until the pod is back
+    Scenario: the bus is down until the pod is back
       Given Redis runs
       And clients keep writing streams
       When Redis is deleted
       Then Redis is ready within 60 seconds
-      And one single Redis answered at any time
+      And only one Redis answered at any time
       And clients were without Redis until the new pod was ready

@@ -1,5 +1,5 @@
-Feature: What Prometheus and Grafana see of AIKernel's cache
-  What the document "Redis Distributed Cache" promises under "Monitoring".
+Feature: Monitoring of AIKernel's cache with Prometheus and Grafana
+  The guarantees of the document "Redis Distributed Cache" under "Monitoring".
 
   @HA-16 @metrics
   Rule: Metrics of Redis and of the cache can be scraped
@@ -7,7 +7,7 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
 
     Scenario: Prometheus finds the exporters
       Given the manifests
-      Then a ServiceMonitor leads Prometheus to each exporter
+      Then a ServiceMonitor selects each exporter
       And the rest is only recommended
       And Prometheus scrapes the cache's client if an alert reads its metrics
 
@@ -17,8 +17,8 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
       Then each exporter says that its Redis is up
 
   @HA-17
-  Rule: Alerts fire when they must and not before
-    Section "Alerts". It gives a time for what is down. The rest may take half an hour, and replication lag has no threshold.
+  Rule: Alerts fire at their thresholds and not before
+    Section "Alerts". It gives a delay only for outages. Other alerts may take 30 minutes, and replication lag has no threshold.
 
     Scenario Outline: <minutes> minutes of <trouble>
       Given the manifests
@@ -36,15 +36,15 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
       And the rest is only recommended
       Then an alert fires after 5 minutes of a pod that answers no scrape, and not before
 
-    Scenario: no alert hides behind another
+    Scenario: every alert fires in some failure
       Given the manifests
       And the rest is only recommended
       Then each alert can fire
 
     @shared @side-check
-    Scenario: alerts ask for nothing that is not there
+    Scenario: alerts use only metrics that exist
       Given Redis runs
-      Then every series that alerts ask for is shown by an exporter, or is one of the cache's own client
+      Then every metric in the alerts comes from an exporter or from the cache client
 
     Scenario Outline: <alarming> <measure>
       Given the manifests
@@ -62,14 +62,14 @@ Feature: What Prometheus and Grafana see of AIKernel's cache
         | percent of reads found in the cache | 70       | 69       |
 
   @HA-18
-  Rule: The dashboard aikernel-redis-cache shows series that exist
+  Rule: The dashboard aikernel-redis-cache uses only metrics that exist
     Section "Grafana Dashboard".
 
-    Scenario: Grafana can import it
+    Scenario: Grafana can import the dashboard
       Given the manifests
-      Then the dashboard "aikernel-redis-cache" is there, and Prometheus understands its queries
+      Then the dashboard "aikernel-redis-cache" exists, and its queries are valid
 
     @shared
     Scenario: no panel stays empty
       Given Redis runs
-      Then every series that the dashboard asks for is shown by an exporter, or is one of the cache's own client
+      Then every metric in the dashboard comes from an exporter or from the cache client

@@ -20,7 +20,7 @@ Feature: Failover of a replicated Redis
       Then what was acknowledged is kept as far as the manifests promise
 
   @GEN-7
-  Rule: A master that is cut off from its peers is replaced, and rejoins when the network heals
+  Rule: An isolated master is replaced, and rejoins when the network heals
 
     @long @master-isolated
     Scenario: master-isolated
@@ -30,7 +30,7 @@ Feature: Failover of a replicated Redis
       Then what was acknowledged is kept as far as the manifests promise
 
   @GEN-8
-  Rule: The deployment forms again when all its pods get new addresses at once
+  Rule: The deployment recovers when all its pods get new addresses at once
 
     @all-pods-deleted
     Scenario: all-pods-deleted

@@ -1,9 +1,10 @@
 Feature: What a Redis keeps
-  For any manifests: what becomes of acknowledged writes at each event? Every loss is reported with its cause.
-  A loss breaks a promise only if the manifests make one: a claim under the data directory promises to outlive the pod, an emptyDir the container; the append-only file promises it for every end, a snapshot at shutdown only for an orderly one.
+  For any manifests. Each event shows which acknowledged writes survive, and every loss is reported with its cause.
+  A loss is a violation only if the manifests promise to keep the data. A claim at the data directory survives the pod, and an emptyDir the container.
+  The append-only file covers every kind of stop, and a snapshot at shutdown only a graceful one.
 
   @GEN-1
-  Rule: What Redis acknowledged outlives a restart of its container as far as the manifests promise
+  Rule: Acknowledged writes survive a container restart, as far as the manifests promise
 
     Scenario Outline: <event>
       Given Redis runs with only what it needs
@@ -22,7 +23,7 @@ Feature: What a Redis keeps
         | container-killed |
 
   @GEN-2
-  Rule: What Redis acknowledged outlives the deletion of its pod as far as the manifests promise
+  Rule: Acknowledged writes survive the deletion of the pod, as far as the manifests promise
 
     Scenario Outline: <event>
       Given Redis runs with only what it needs
@@ -41,7 +42,7 @@ Feature: What a Redis keeps
         | pod-force-deleted |
 
   @GEN-3
-  Rule: What Redis acknowledged outlives a restart of its node as far as the manifests promise
+  Rule: Acknowledged writes survive a node reboot, as far as the manifests promise
 
     @long @disruptive @node-rebooted @demo
     Scenario: node-rebooted
@@ -51,7 +52,7 @@ Feature: What a Redis keeps
       Then what was acknowledged is kept as far as the manifests promise
 
   @GEN-4
-  Rule: What Redis acknowledged outlives a rollout and the drain of its node as far as the manifests promise
+  Rule: Acknowledged writes survive a rollout and a node drain, as far as the manifests promise
 
     @rollout
     Scenario: rollout
@@ -68,7 +69,7 @@ Feature: What a Redis keeps
       Then what was acknowledged is kept as far as the manifests promise
 
   @GEN-5
-  Rule: What Redis acknowledged outlives the loss of its node as far as the manifests promise
+  Rule: Acknowledged writes survive the loss of the node, as far as the manifests promise
 
     @long @disruptive @node-lost
     Scenario: node-lost

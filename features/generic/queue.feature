@@ -26,8 +26,8 @@ Feature: A Redis that is used as a queue
         | deleted |
 
   @GEN-21
-  Rule: A worker that waited for jobs before a fault waits for them again
-    It runs with `verify PATH --run-applications`. Its results stand below the event of each tag.
+  Rule: A worker listens for jobs again after a fault
+    It runs with `verify PATH --run-applications`. Each result is listed under the event that its tag names.
 
     @container-killed
     Scenario: Redis comes back empty

@@ -2,7 +2,7 @@ Feature: The restore of a backup
   For any manifests in which an init container or a Job copies a snapshot into the data directory.
 
   @GEN-14
-  Rule: Redis loads a snapshot that lies where the manifests restore their backup
+  Rule: Redis loads the snapshot that the manifests restore
 
     @backup-restored
     Scenario: backup-restored

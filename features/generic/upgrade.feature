@@ -2,7 +2,7 @@ Feature: A change over existing data
   For any manifests and an older version of them, named with --from. The old ones run and get data; then the new ones are applied.
 
   @GEN-9
-  Rule: Data that the old manifests keep outlives the change to the new ones
+  Rule: Existing data survives the change from the old manifests to the new ones
 
     @upgrade
     Scenario: upgrade

@@ -1,54 +1,60 @@
 Feature: Redis persistence for the MCP servers
-  What the document "Redis Persistence Setup for MCP Servers" promises to everybody who registers a tenant.
-  Process loss is not power loss: what is killed here keeps the machine's page cache.
+  The guarantees of the document "Redis Persistence Setup for MCP Servers".
+  These scenarios kill processes and do not cut the power, so the page cache survives.
 
   @MCP-P1
-  Rule: The claim redis-data-pvc asks for 10Gi, for one writing node, and for the cluster's default class
+  Rule: The claim redis-data-pvc requests 10Gi with ReadWriteOnce and the default storage class
     Section "Redis PersistentVolumeClaim".
 
-    Scenario: it asks for 10Gi
+    Scenario: the claim requests 10Gi
       Given the manifests
-      Then the claim "redis-data-pvc" in namespace "mcp" asks for "10Gi"
+      Then the object "mcp/PersistentVolumeClaim/redis-data-pvc" is present
+      And the field "/spec/resources/requests/storage" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is 10Gi
 
-    Scenario: one node at a time may write
+    Scenario: the only access mode is ReadWriteOnce
       Given the manifests
-      Then the claim "redis-data-pvc" in namespace "mcp" has the only access mode "ReadWriteOnce"
+      Then the object "mcp/PersistentVolumeClaim/redis-data-pvc" is present
+      And the field "/spec/accessModes" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is '["ReadWriteOnce"]'
 
-    Scenario: the class is the cluster's default
+    Scenario: the claim names no storage class
+      Kubernetes still reads the older annotation too.
+
       Given the manifests
-      Then the claim "redis-data-pvc" in namespace "mcp" names no storage class
+      Then the object "mcp/PersistentVolumeClaim/redis-data-pvc" is present
+      And the field "/spec/storageClassName" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is absent
+      And the field "/metadata/annotations/volume.beta.kubernetes.io~1storage-class" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is absent
 
   @MCP-P2
-  Rule: Redis mounts that claim at its data directory, and no emptyDir
+  Rule: Redis mounts the claim, not an emptyDir, at its data directory
     Section "Redis Deployment Update".
 
-    Scenario: the claim is mounted where Redis saves
+    Scenario: the manifests mount the claim at the data directory
       Given the manifests
       Then Redis mounts the claim "redis-data-pvc" at its data directory
 
     @shared
-    Scenario: the running Redis saves there
+    Scenario: the running Redis saves to the claim
       Given Redis runs
-      Then the directory in which Redis saves lies on the claim "redis-data-pvc"
+      Then the data directory of the running Redis is on the claim "redis-data-pvc"
 
   @MCP-P3
-  Rule: The append-only file is on, and on the claim
+  Rule: The append-only file is enabled and stored on the claim
     Section "Redis Deployment Update", "Data Not Persisting".
 
     @shared
-    Scenario: Redis says that it is on
+    Scenario: appendonly is yes
       Given Redis runs
-      Then Redis answers CONFIG GET "appendonly" with "yes"
+      Then the setting "appendonly" of Redis is "yes"
 
     @shared
-    Scenario: it holds what clients wrote, on the claim
+    Scenario: writes reach the append-only files on the claim
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      Then the append-only files lie on the claim "redis-data-pvc" and hold bytes
+      Then the append-only files are on the claim "redis-data-pvc" and are not empty
 
     @shared
-    Scenario: the file that the document tells to look for is not there
-      The document expects appendonly.aof in /data. Since Redis 7 there is a folder, appendonlydir: refuted.
+    Scenario: the file appendonly.aof does not exist
+      The document expects appendonly.aof in /data. Since version 7, Redis writes the folder appendonlydir instead.
 
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
@@ -57,18 +63,18 @@ Feature: Redis persistence for the MCP servers
       And this refutes the document: "Redis 7 writes the folder appendonlydir, not the file appendonly.aof"
 
   @MCP-P4
-  Rule: One apply brings up everything, the claim included
-    Sections "Kustomization Update", "Apply Changes". That the claim must come before the Deployment is traced as not needed.
+  Rule: One apply deploys everything, including the claim
+    Sections "Kustomization Update", "Apply Changes". The document applies the claim before the Deployment, but the order does not matter.
 
     @deploys
-    Scenario: applied from nothing
+    Scenario: the manifests are applied to an empty cluster
       When the manifests are applied
       Then the claim "redis-data-pvc" in namespace "mcp" is bound within 60 seconds
       And Redis is ready within 60 seconds
       And clients reach Redis through a Service
 
     @variant
-    Scenario: the claim may come after the Deployment
+    Scenario: the claim is applied after the Deployment
       When the manifests are applied without the claim "redis-data-pvc"
       Then the Redis pod waits for its claim
       When the claim "redis-data-pvc" is applied as well
@@ -79,16 +85,16 @@ Feature: Redis persistence for the MCP servers
     Section "Persistence Guarantees", "After (PVC)".
 
     @demo
-    Scenario Outline: the Redis pod is <ended> while tenants register
+    Scenario Outline: the Redis pod is <fault> while tenants register
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       And tenants keep registering
-      When Redis is <ended>
+      When Redis is <fault>
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
       Examples:
-        | ended   |
+        | fault   |
         | deleted |
         | killed  |
 
@@ -97,34 +103,34 @@ Feature: Redis persistence for the MCP servers
       Given Redis runs
       And tenants keep registering
       When Redis is rolled out
-      Then never did two Redis serve at once
+      Then no two Redis served at the same time
       And no acknowledged writes are lost
 
     @long @disruptive @variant
-    Scenario: the node that runs Redis is lost and comes back
-      Storage is bound to its node, as it is on most clusters' default class: the replacement waits for the node.
+    Scenario: the node of Redis is lost and comes back
+      The volume is tied to its node, so the new pod waits for that node.
 
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the node of Redis is lost
-      Then the replacement is Pending, and the event tells that its volume is on another node
+      Then the new pod is Pending because its volume is on another node
       When the fault is healed
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
     @disruptive @variant
-    Scenario: the node that runs Redis is drained, as for an upgrade, and takes pods again
+    Scenario: the node of Redis is drained for an upgrade, and uncordoned
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the node of Redis is drained
-      Then the replacement is Pending, and the event tells that its volume is on another node
+      Then the new pod is Pending because its volume is on another node
       When the fault is healed
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
   @MCP-P6
-  Rule: Before, with an emptyDir, a restart of the Redis pod lost the data
-    Section "Persistence Guarantees", "Before (emptyDir)". Losing data is a guarantee too.
+  Rule: With an emptyDir, a restart of the Redis pod loses the data
+    Section "Persistence Guarantees", "Before (emptyDir)". The document states this loss, so it is tested too.
 
     Scenario: the Redis pod is deleted
       Given Redis runs from the variant "emptydir"
@@ -134,7 +140,7 @@ Feature: Redis persistence for the MCP servers
       And all acknowledged writes are lost
 
     @variant
-    Scenario: a mere restart of the container keeps it
+    Scenario: a container restart keeps the data
       Given Redis runs from the variant "emptydir"
       And clients have written tenants to databases 0, 1 and 2
       When Redis is killed
@@ -142,19 +148,19 @@ Feature: Redis persistence for the MCP servers
       And no acknowledged writes are lost
 
   @MCP-P7
-  Rule: A restart of an MCP server keeps the tenants, before and after the claim
-    Section "Persistence Guarantees": they are loaded from Redis, whatever that keeps them on.
+  Rule: A restart of an MCP server keeps the tenants, with or without the claim
+    Section "Persistence Guarantees": the server loads them from Redis, whichever volume Redis uses.
 
-    Scenario Outline: the server is <ended>, and Redis is not
+    Scenario Outline: the server is <fault> while Redis keeps running
       Given Redis runs from the variant "emptydir"
       And the tenant "acme" is registered at the "MCP" server
-      When the "MCP" server is <ended>
+      When the "MCP" server is <fault>
       Then the "MCP" server works for the tenant "acme" as before
 
       Examples:
-        | ended            |
-        | killed           |
-        | rolled out anew  |
+        | fault      |
+        | killed     |
+        | rolled out |
 
     Scenario: the server is deleted, and Redis keeps its data on the claim
       Given Redis runs
@@ -167,7 +173,7 @@ Feature: Redis persistence for the MCP servers
     Section "Persistence Guarantees": the claim survives.
 
     @disruptive
-    Scenario: everything is stopped, only volumes are kept
+    Scenario: all pods stop, and only the volumes remain
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the whole cluster is stopped and started
@@ -175,10 +181,10 @@ Feature: Redis persistence for the MCP servers
       And no acknowledged writes are lost
 
   @MCP-P9
-  Rule: Each server has a database number and a port of its own, and the table says which
+  Rule: Each server has its own database number and port, and the table lists them
     Section "Redis Database Pattern": postgres 0 and 8001, minio 1 and 8002, pdf-generator 2 and 8003, calculator none and 8000; next is 3.
 
-    Scenario: the table says what the document says
+    Scenario: the table matches the document
       Given the manifests
       Then the table in "REDIS_DATABASE_PATTERN.md" reads
         | Server        | Redis DB | Port |
@@ -199,7 +205,7 @@ Feature: Redis persistence for the MCP servers
       And no two servers share a database
       And the rest is only recommended
       And no other workload uses the database of a server
-      And the table in "REDIS_DATABASE_PATTERN.md" says of each server what its manifests do
+      And the table in "REDIS_DATABASE_PATTERN.md" matches the manifests of each server
 
   @MCP-P10
   Rule: Servers do not see each other's keys
@@ -212,12 +218,12 @@ Feature: Redis persistence for the MCP servers
       Then no server sees the keys of another
 
   @MCP-P11
-  Rule: A new server made from the template registers, persists and is isolated
-    Section "Adding a New Multi-Tenant Server". Its steps by themselves deploy nothing new, since none of them adds the file to the kustomization:
-    refuted. The runbook has that line.
+  Rule: A new server from the template registers tenants, keeps them and has its own database
+    Section "Adding a New Multi-Tenant Server". The document's steps alone deploy nothing, because none adds the new file to the
+    kustomization. The runbook adds it.
 
     @unless:runbook:add-server @side-check
-    Scenario: a server from the template has a database of its own
+    Scenario: a server from the template has its own database
       Given Redis runs
       When the server "reports" is added from the template
       And each server's tenants are written to the database that it is configured for
@@ -228,22 +234,22 @@ Feature: Redis persistence for the MCP servers
       Given Redis runs
       When the server "reports" is added from the template
       And the tenant "acme" is registered at the "reports" server
-      And the "reports" server is rolled out anew
+      And the "reports" server is rolled out
       Then the "reports" server works for the tenant "acme" as before
 
     @if:runbook:add-server
-    Scenario: the runbook's way
+    Scenario: a server is added with the runbook
       Given Redis runs
-      When the runbook's "add-server" is carried out in a copy of the manifests
+      When the runbook's "add-server" procedure is run in a copy of the manifests
       And the tenant "acme" is registered at the "reports" server
       Then the "reports" server has stored the tenant "acme" as JSON with all its parameters
       And no two servers share a database
-      And the table in "REDIS_DATABASE_PATTERN.md" says of each server what its manifests do
-      When the "reports" server is rolled out anew
+      And the table in "REDIS_DATABASE_PATTERN.md" matches the manifests of each server
+      When the "reports" server is rolled out
       Then the "reports" server works for the tenant "acme" as before
 
   @MCP-P12
-  Rule: Another storage class is a change of one field
+  Rule: Switching to another storage class changes only one field
     Sections "Custom Storage Class", "Local Development".
 
     Scenario Outline: the variant "<class>" changes nothing else
@@ -266,13 +272,13 @@ Feature: Redis persistence for the MCP servers
         | fast-ssd   |
         | local-path |
 
-    Scenario: elsewhere it stays Pending, and that is told
+    Scenario: the claim stays Pending if the class does not exist
       Given a cluster without the storage class "fast-ssd"
       When the variant "fast-ssd" is applied
       Then the claim "redis-data-pvc" in namespace "mcp" is Pending, and the event names "fast-ssd"
 
   @MCP-P13
-  Rule: Without a default class the claim stays Pending, and that is told
+  Rule: Without a default storage class the claim stays Pending, and an event says why
     Section "PVC Not Binding": the remedy is to set a class.
 
     @disruptive
@@ -285,22 +291,22 @@ Feature: Redis persistence for the MCP servers
       And Redis is ready within 60 seconds
 
   @MCP-P14
-  Rule: A backup by redis-cli --rdb can be brought back
+  Rule: A backup made with redis-cli --rdb can be restored
     Section "Best Practices": backup strategy. The document says how to save and not how to restore.
 
     @variant @side-check
-    Scenario Outline: a dump laid into the data directory is ignored while the append-only file is on, and the pod is <ended>
-      Deleted in order, Redis saves its empty memory over the dump; killed, it leaves the dump there and does not read it.
+    Scenario Outline: with the append-only file on, a copied dump is ignored after the pod is <fault>
+      On a graceful shutdown Redis overwrites the dump with its empty data set. After a kill the dump remains, but Redis does not load it.
 
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      When the data is saved as the document says, deleted, and the dump is laid into the data directory
-      And Redis is <ended>
+      When the data is backed up and deleted, and the dump is copied into the data directory
+      And Redis is <fault>
       Then Redis is ready within 60 seconds
       And all acknowledged writes are lost
 
       Examples:
-        | ended   |
+        | fault   |
         | deleted |
         | killed  |
 
@@ -308,7 +314,7 @@ Feature: Redis persistence for the MCP servers
     Scenario: the document's backup is complete
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      When the document's procedure is carried out
+      When the document's procedure is run
         """
         kubectl exec -n $NAMESPACE $REDIS_POD -c $REDIS_CONTAINER -- $REDIS_CLI --rdb /tmp/dump.rdb
         kubectl cp $NAMESPACE/$REDIS_POD:/tmp/dump.rdb ./redis-backup.rdb -c $REDIS_CONTAINER
@@ -319,28 +325,28 @@ Feature: Redis persistence for the MCP servers
     Scenario: the dump is copied back
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      When the data is saved as the document says, deleted, and the dump is laid into the data directory
+      When the data is backed up and deleted, and the dump is copied into the data directory
       And Redis is killed
       Then Redis is ready within 60 seconds
       And the restore brings back every acknowledged write, or Redis ignores the file
 
     @if:runbook:restore
-    Scenario: the runbook's backup and restore bring everything back
+    Scenario: the runbook's backup and restore lose nothing
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
-      When the runbook's "backup" is carried out
+      When the runbook's "backup" procedure is run
       And everything is deleted by FLUSHALL
-      And the runbook's "restore" is carried out
+      And the runbook's "restore" procedure is run
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
   @MCP-P15
-  Rule: The claim grows to 20Gi by a patch where the class can grow, and is refused without harm elsewhere
+  Rule: A patch expands the claim to 20Gi, or is refused without losing data
     Section "Best Practices": storage scaling.
 
     Scenario: the claim is patched to 20Gi
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the claim "redis-data-pvc" in namespace "mcp" is patched to "20Gi"
-      Then it has grown, or the patch was refused with a reason
-      And every acknowledged write is still there
+      Then the volume has grown, or the patch was refused with a reason
+      And no acknowledged writes are lost

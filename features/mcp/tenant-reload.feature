@@ -1,24 +1,24 @@
-Feature: MCP servers have their tenants again after a restart
-  What the document "Tenant Configuration Persistence" guarantees.
+Feature: MCP servers reload their tenants after a restart
+  The guarantees of the document "Tenant Configuration Persistence".
   "MCP" stands for each of the documents' servers that can run here.
 
   @MCP-R1
-  Rule: The tenant fedfina is found at mcp:postgres:tenant:fedfina
+  Rule: The tenant fedfina is stored under mcp:postgres:tenant:fedfina
     Section "Storage Location".
 
     @shared
-    Scenario: it is registered
+    Scenario: the tenant is registered
       Given Redis runs
       And the tenant "fedfina" has a PostgreSQL database with the table "loans"
       When the tenant "fedfina" is registered at the "postgres" server
-      Then database 0 holds the tenant "fedfina" of the "postgres" server under "mcp:postgres:tenant:fedfina", with everything that it was given
+      Then database 0 holds the tenant "fedfina" of the "postgres" server under "mcp:postgres:tenant:fedfina", with all its parameters
 
   @MCP-R2
-  Rule: A starting server loads every tenant and makes its pool again
+  Rule: At startup a server loads every tenant and recreates its connection pool
     Section "How It Works".
 
     Scenario: the server restarts, and the keys are hidden before the first call
-      A lookup in Redis would hide that nothing was loaded.
+      Otherwise a server that loaded nothing could still find each tenant in Redis.
 
       Given Redis runs
       And 8 tenants are registered at the "MCP" server, among other keys
@@ -29,21 +29,21 @@ Feature: MCP servers have their tenants again after a restart
   Rule: After a rollout restart the server answers without a new registration
     Section "Verification".
 
-    Scenario: its tables are listed as before
+    Scenario: the tenant's tables are listed as before
       Given Redis runs
       And the tenant "fedfina" has a PostgreSQL database with the table "loans"
       And the tenant "fedfina" is registered at the "MCP" server
-      When the "MCP" server is rolled out anew
+      When the "MCP" server is rolled out
       Then the "MCP" server works for the tenant "fedfina" as before
 
   @MCP-R4
-  Rule: With an emptyDir a deleted Redis pod loses the tenants although the append-only file is on
+  Rule: With an emptyDir, deleting the Redis pod loses the tenants, even with the append-only file
     Section "Redis Pod Restarts". A server still has them in memory: they are lost when it restarts too.
 
     Scenario: Redis and the server are deleted
       Given Redis runs from the variant "emptydir"
       And the tenant "fedfina" is registered at the "MCP" server
-      Then Redis has the tenant "fedfina" of the "MCP" server as soon as it can
+      Then Redis eventually has the tenant "fedfina" of the "MCP" server
       When Redis is deleted
       Then Redis is ready within 60 seconds
       And the "MCP" server works for the tenant "fedfina" as before
@@ -51,7 +51,7 @@ Feature: MCP servers have their tenants again after a restart
       Then the "MCP" server knows no tenant "fedfina"
 
   @MCP-R5
-  Rule: With a claim it does not
+  Rule: With a claim, deleting the Redis pod keeps the tenants
     Section "Recommendations".
 
     Scenario: Redis and the server are deleted

@@ -1,5 +1,5 @@
 Feature: Where MCP servers keep their tenants
-  What the document "Redis Persistence for Tenant Configurations" guarantees.
+  The guarantees of the document "Redis Persistence for Tenant Configurations".
   "MCP" stands for each of the document's servers that can run here. Each tenant has a real database or object store.
 
   @MCP-S1
@@ -27,46 +27,46 @@ Feature: Where MCP servers keep their tenants
     Section "Environment Variables": redis, 6379, a number for each server and no password.
 
     Scenario: no variable is set
-      Given Redis runs from the manifests, and servers are told nothing of it
+      Given Redis runs and the servers have no Redis settings
       When the tenant "acme" is registered at the "MCP" server
       Then the "MCP" server has stored the tenant "acme" in its own database
 
     @variant
-    Scenario: Kubernetes has a REDIS_PORT of its own
+    Scenario: Kubernetes sets its own REDIS_PORT
       Given Redis runs
       Then no server depends on the default of REDIS_PORT
 
     Scenario: REDIS_DB is 5
-      Given Redis runs from the manifests, and servers are told to use database 5
+      Given Redis runs and the servers are set to use database 5
       When the tenant "acme" is registered at the "MCP" server
       Then the "MCP" server has stored the tenant "acme" in database 5
 
-    Scenario: Redis wants a password
+    Scenario: Redis requires a password
       Given Redis runs from the variant "password"
       When the tenant "acme" is registered at the "MCP" server
-      Then Redis has the tenant "acme" of the "MCP" server as soon as it can
+      Then Redis eventually has the tenant "acme" of the "MCP" server
 
   @MCP-S4
-  Rule: A starting server connects, loads from Redis, then from the environment, which wins, and makes its pools
+  Rule: At startup a server loads tenants from Redis, then from the environment, which takes precedence
     Section "Startup Sequence".
 
-    Scenario: a tenant is in both
+    Scenario: a tenant is both in Redis and in the environment
       Given Redis runs
       And the tenant "acme" is registered at the "MCP" server with the text "from Redis"
       And the tenant "other" is registered at the "MCP" server with the text "from Redis"
       When the "MCP" server is rolled out with the tenant "acme" in its environment, with the text "from the environment"
-      Then the "MCP" server works for the tenant "acme" by the text "from the environment"
-      And the "MCP" server works for the tenant "other" by the text "from Redis"
+      Then the "MCP" server answers for the tenant "acme" with the text "from the environment"
+      And the "MCP" server answers for the tenant "other" with the text "from Redis"
 
   @MCP-S5
-  Rule: Registering makes the pool, then remembers, then stores
+  Rule: A registration creates the connection pool first, and only then stores the tenant
     Section "Tenant Registration". A pool may connect lazily, so a tenant with an unreachable database may be accepted.
 
     Scenario: the tenant's database is unreachable
       Given Redis runs
       And the tenant "acme" is registered at the "MCP" server
-      When somebody wants to register the tenant "unreachable" at the "MCP" server
-      Then each is kept under its own name, or refused and not kept
+      When a client tries to register the tenant "unreachable" at the "MCP" server
+      Then each tenant is stored under its own name, or refused and not stored
 
     Scenario: Redis refuses the write
       Given Redis runs
@@ -74,11 +74,11 @@ Feature: Where MCP servers keep their tenants
       And the tenant "globex" has a PostgreSQL database with the table "ledgers"
       And the tenant "globex" has an object store with the bucket "ledgers"
       When Redis takes no more writes
-      And somebody wants to register the tenant "globex" at the "MCP" server
+      And a client tries to register the tenant "globex" at the "MCP" server
       Then the caller learns that the tenant was not stored
 
   @MCP-S6
-  Rule: A tenant is looked up in memory, in Redis, in the environment, and else is an error
+  Rule: A tenant is looked up in memory, then in Redis, then in the environment; an unknown one is an error
     Section "Tenant Lookup Priority".
 
     @shared
@@ -87,67 +87,67 @@ Feature: Where MCP servers keep their tenants
       And the tenant "loaded" is registered at the "MCP" server with the text "cached"
       When the tenant "loaded" of the "MCP" server is written to Redis by another server, with the text "in Redis"
       And the tenant "new" of the "MCP" server is written to Redis by another server, with the text "in Redis"
-      Then the "MCP" server works for the tenant "new" by the text "in Redis"
-      And the "MCP" server works for the tenant "loaded" by the text "cached"
+      Then the "MCP" server answers for the tenant "new" with the text "in Redis"
+      And the "MCP" server answers for the tenant "loaded" with the text "cached"
       And the "MCP" server knows no tenant "nobody"
 
   @MCP-S7
-  Rule: Without Redis the server goes on, warns, and stores again when Redis returns
+  Rule: Without Redis the server keeps working, logs a warning, and stores tenants again when Redis is back
     Section "Graceful Degradation". A tenant that was registered without Redis may be lost at the next restart.
 
-    Scenario: Redis goes and comes back
+    Scenario: Redis stops and comes back
       Given Redis runs
       And the tenant "before" is registered at the "MCP" server
-      When Redis is away
+      When Redis is scaled to zero
       And the tenant "meanwhile" is registered at the "MCP" server
       Then the "MCP" server has logged a warning
       And the "MCP" server works for the tenant "before" as before
-      When Redis is there again
+      When Redis is scaled up again
       Then the "MCP" server stores new tenants again within 40 seconds
 
     Scenario: a server starts without Redis
       Given Redis runs
-      When Redis is away
+      When Redis is scaled to zero
       And the tenant "meanwhile" is registered at the "MCP" server
       Then the "MCP" server has logged a warning
-      When Redis is there again
+      When Redis is scaled up again
       Then the "MCP" server stores new tenants again within 40 seconds
 
     @variant
-    Scenario: tenants of the environment need no Redis
+    Scenario: tenants from the environment work without Redis
       Given Redis runs
-      When Redis is away
+      When Redis is scaled to zero
       And the "MCP" server is rolled out with the tenant "own" in its environment, with the text "from the environment"
-      Then the "MCP" server works for the tenant "own" by the text "from the environment"
+      Then the "MCP" server answers for the tenant "own" with the text "from the environment"
 
   @MCP-S8
-  Rule: A restart of the compose project keeps the tenants
+  Rule: A restart of the Compose project keeps the tenants
     Section "Testing". The variant is the Compose file beside the manifests. Its services run as pods here.
 
-    Scenario: docker-compose restart, of each server
+    Scenario: docker-compose restart of each server
       Given Redis runs from the variant "compose"
       And the tenant "acme" is registered at the "MCP" server
       When the "MCP" server is restarted
       Then the "MCP" server works for the tenant "acme" as before
 
-    Scenario: each service has a database of its own
+    Scenario: each service has its own database
       Given Redis runs from the variant "compose"
       Then no two servers share a database
 
     @variant
     Scenario: docker-compose down, then up
-      A restart keeps what Redis has even without a volume. Here every container is replaced.
+      A restart keeps the files of Redis even without a volume. Here every container is replaced.
 
       Given Redis runs from the variant "compose"
       And the tenant "fedfina" is registered at the "MCP" server
-      When Redis is away
-      And Redis is there again
+      When Redis is scaled to zero
+      And Redis is scaled up again
       And the "MCP" server is deleted
       Then the "MCP" server works for the tenant "fedfina" as before
 
   @MCP-S9
   Rule: Password, TLS and a restricted network can be turned on
-    Section "Recommendations for Production". Two more of them are recommended and not provided: encrypted fields, and a manager of secrets. The
+    Section "Recommendations for Production". Encrypted fields and a secrets manager are recommended too, but not provided. The
     document names no server setting for TLS, so only Redis is tested with it.
 
     Scenario: with a password
@@ -155,14 +155,14 @@ Feature: Where MCP servers keep their tenants
       Then every Redis refuses clients without the password
 
     @unless:runbook:tls-certificates
-    Scenario: with TLS for Redis itself
+    Scenario: with TLS and a generated certificate
       Given Redis has a certificate
       And Redis runs from the variant "tls"
       Then no Redis and no Sentinel answers without TLS
 
     @if:runbook:tls-certificates
-    Scenario: with TLS
-      Given the runbook's "tls-certificates" was carried out
+    Scenario: with TLS and the runbook's certificate
+      Given the runbook's "tls-certificates" procedure has been run
       And Redis runs from the variant "tls"
       Then no Redis and no Sentinel answers without TLS
 

@@ -70,12 +70,11 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
 /// The images of the manifests that the command is about. What is wrong with those, the command itself says.
 fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
     let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-    let options = what.load_options(config);
     let mut images = BTreeSet::new();
     let named = what.names_given();
-    let systems =
-        config.systems.own.iter().filter(|(name, _)| named.is_empty() || named.contains(name)).map(|(_, system)| system.manifests.clone());
-    for path in what.manifests().chain(systems) {
+    let systems = config.systems.own.keys().filter(|name| named.is_empty() || named.contains(name));
+    let all: Vec<Selection> = systems.flat_map(|name| what.with_variants(name, config)).chain([what.clone()]).collect();
+    for (path, options) in all.iter().flat_map(|one| one.manifests().map(move |path| (path, one.load_options(config)))) {
         match runtime.block_on(images_of(&path.to_string_lossy(), what.run_applications().as_ref(), &options)) {
             Ok(named) => images.extend(named),
             Err(problem) => tracing::debug!(problem = problem.describe(), "no image of Docker goes along"),
@@ -88,7 +87,16 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
 fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf> {
     let mut all = what.reads(config);
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config_file::FILE)).filter(|path| path.is_file())));
-    all.extend(config.systems.own.values().flat_map(|system| [system.features.clone(), manifest::home(&system.manifests)]));
+    let root = config.root();
+    for (name, system) in &config.systems.own {
+        all.extend(what.with_variants(name, config).iter().flat_map(|one| one.reads(config)));
+        // The config file is read there too, and needs the manifests that `--manifests` replaces.
+        all.extend(config.systems.sources.get(name).into_iter().flat_map(|source| source.manifests.clone()).filter(|path| path.exists()));
+        all.push(system.features.clone());
+        all.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
+    }
+    // What marks the root: a file in a work tree, else a folder.
+    all.extend([".git", ".git/HEAD"].map(|name| root.join(name)).into_iter().filter(|path| path.is_file()));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
     all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());

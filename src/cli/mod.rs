@@ -29,6 +29,7 @@ mod panics;
 mod progress;
 mod released_flags;
 mod report_file;
+mod schema;
 mod session;
 mod steps;
 mod target;
@@ -86,6 +87,7 @@ enum Command {
     Demo(demo::Demo),
     Mutate(mutate::Mutate),
     Steps(steps::Steps),
+    Schema(schema::Schema),
     /// Check what this machine can run, and show how to install what is missing.
     #[command(after_help = "Exits with 3 if `verify` cannot run on this machine.")]
     Doctor,
@@ -147,6 +149,7 @@ impl Arguments {
     fn outside(&self) -> ExitCode {
         let style = Style::of(&io::stdout(), self.color);
         let done = match &self.command {
+            Command::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
             Command::Verify(verify) => verify.check(self).and_then(|what| self.run(&what)),
             Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything())),
             Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what())),
@@ -159,7 +162,8 @@ impl Arguments {
             Command::Image(image) => image.run(self).map(Into::into),
             Command::Images(images::Images { action: images::Action::Ls }) => images::list(self).map(Into::into),
             Command::Images(_) => self.config().and_then(|_| enter()),
-            Command::Steps(steps) => steps.run(&style).map(|()| Exit::Conformant.into()),
+            Command::Steps(steps) => steps.run(self, &style).map(|()| Exit::Conformant.into()),
+            Command::Schema(schema) => schema.run().map(|()| Exit::Conformant.into()),
             Command::Doctor => doctor::run(self, &style).map(Into::into),
             Command::Clean => clean::run().map(Into::into),
             Command::Completions(completions) => completions.run().map(|()| Exit::Conformant.into()),

@@ -3,12 +3,11 @@
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
-use super::{Arguments, GLOBAL};
-use crate::{
-    scenario::steps::{Phrase, phrases},
-    systems::BUILT_INS,
-    verdicts::Exit,
+use super::{
+    Arguments, GLOBAL,
+    steps::{self, Listed},
 };
+use crate::verdicts::Exit;
 use clap::{Arg, Command, CommandFactory as _};
 use std::fmt::Write as _;
 
@@ -111,46 +110,40 @@ fn every_example_can_be_typed() {
     assert!(seen > 8, "only {seen} examples were found");
 }
 
-/// A table of steps for each topic. A step with two keywords has one row.
-fn tables(level: &str, mut phrases: Vec<Phrase>) -> String {
-    let all = phrases.clone();
-    let first = |phrase: &Phrase| all.iter().find(|other| other.expression == phrase.expression).map(|first| first.keyword);
-    phrases.retain(|phrase| first(phrase) == Some(phrase.keyword));
-    let mut page = String::new();
-    for of_topic in phrases.chunk_by(|one, other| one.topic == other.topic) {
-        let _ = write!(page, "\n{level} {}\n\n| step | what it does |\n|---|---|\n", of_topic[0].topic);
-        for phrase in of_topic {
-            let keywords: Vec<&str> = all.iter().filter(|other| other.expression == phrase.expression).map(|other| other.keyword).collect();
-            let _ = writeln!(page, "| `{} {}` | {} |", keywords.join("/"), phrase.expression, phrase.explanation);
-        }
-    }
-    page
-}
-
 #[test]
 fn the_page_of_steps_is_current() {
-    let (vocabulary, others): (Vec<_>, Vec<_>) = phrases(BUILT_INS).into_iter().partition(Phrase::is_of_vocabulary);
-    let made = format!("<!-- Made from the functions in src/scenario/steps/ and src/systems/; {MADE}\n");
-    let steps = "# Steps
+    let general: Vec<Listed> = steps::built_in().into_iter().filter(|step| step.is_general).collect();
+    let mut page = format!("<!-- Made from the functions in src/scenario/steps/; {MADE}\n");
+    page.push_str("# Steps
 
-These steps combine into the scenarios of [your own features](writing-features.md). They work on a single Redis, replicas, Sentinels, a Cluster and a Compose file.
+These steps combine into the scenarios of [your own features](writing-features.md), and into [steps of your own](writing-features.md#your-own-steps). They work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why they cannot. [Requests and checks](requests.md) has examples.
 
-| parameter | write |
+`And` repeats the keyword before it. A text below a step stands between two lines with `\"\"\"`. `redis-conformance steps --all` also lists the special steps of the built-in systems, and `redis-conformance steps WORD` searches them.
+");
+    for of_topic in general.chunk_by(|one, other| one.topic == other.topic) {
+        let _ = write!(page, "\n## {}\n\n| step | what it does |\n|---|---|\n", of_topic[0].topic);
+        for step in of_topic {
+            let _ = writeln!(page, "| `{} {}` | {} |", step.keywords.join("/"), step.expression, step.explanation);
+        }
+    }
+    page.push_str("\n## Parameters\n\n| parameter | write |\n|---|---|\n");
+    for kind in steps::parameters(&general) {
+        let _ = writeln!(page, "| `{{{}}}` | {} |", kind.name, steps::forms(kind, |form| format!("`{form}`")).join(", "));
+    }
+    page.push_str("| `{value}` | a text in quotes, or a number such as `3`, `8gb`, `500m`, `2 minutes` or `7.2.4` |
+| `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour` |
+| `{string}`, `{word}` | a text in double quotes, in which `\\\"` is a quote; a word without quotes |
+| `{int}`, `{float}` | a whole number; any number |
+
+As a victim, `Redis` is the master, or each master of independent pods. A Compose service is a workload and a Service, and is started again as by `docker compose up`.
+
+| fault | effect |
 |---|---|
-| `{victim}` | `Redis`, `the master`, `the old master`, `a replica` or `a Sentinel`. `Redis` is the master, or each master of independent pods. |
-| `{fault}` | `killed` (SIGKILL) and `terminated` (SIGTERM) restart the container. `deleted` and `force-deleted` replace the pod. `frozen` pauses the process. `stopped` keeps the pod away until the fault is healed. `isolated` cuts the pod off from the other Redis and Sentinel pods; `Redis is isolated` from clients too. A Compose service is started again, as by `docker compose up`. |
-| `{data}` | `keys` or `streams` |
-| `{amount}` | `no` or `all` |
-| `{use}` | `cache`, `queue` or `store` |
-| `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes` |
-| `{string}`, `{word}` | a text in double quotes; a word without quotes |
-
-`And` repeats the keyword before it. A text below a step stands between two lines with `\"\"\"`. [More steps](#more-steps) serve the built-in examples; `redis-conformance steps WORD` searches all.
-";
-    let more = "
-## More steps
-
-These serve the built-in examples or are aliases; your features may use them too. `{int}` is a whole number and `{}` any text.
-";
-    support::same_as_file("docs/steps.md", &format!("{made}{steps}{}{more}{}", tables("##", vocabulary), tables("###", others)));
+| `killed`, `terminated` | SIGKILL or SIGTERM; the container restarts |
+| `deleted`, `force-deleted` | The pod is replaced. |
+| `frozen` | The process is paused until the fault is healed. |
+| `stopped` | The pod stays away until the fault is healed. |
+| `isolated` | The pod is cut off from the other Redis and Sentinel pods until the fault is healed; `Redis is isolated` from clients too. |
+");
+    support::same_as_file("docs/steps.md", &page);
 }

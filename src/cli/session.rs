@@ -20,7 +20,7 @@ use crate::{
     scenario::{
         case::{Case, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
-        run::{Keeping, Kept, OnResult, Runner, mark_untried},
+        run::{Keeping, Kept, OnResult, Runner, hiding_definitions, mark_untried},
         selection::Subjects,
     },
     verdicts::{ScenarioResult, Verdict},
@@ -102,14 +102,15 @@ impl Session {
         let subjects = self.wait_for(self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))));
         self.subjects = subjects.ok_or_else(Problem::interrupted)??;
         for subject in &self.subjects.all {
+            if let Some(error) = hiding_definitions(&subject.system).map_err(anyhow::Error::from)?.into_iter().next() {
+                return Err(anyhow::Error::from(error).into());
+            }
             if let Err(error) = self.wait_for(subject.manifests())
                 && !error.is_a_finding()
             {
                 return Err(anyhow::Error::new(error).into());
             }
-            if let Some(releases) = subject.releases() {
-                releases.teach_secrets(self.runner.store.redactor());
-            }
+            subject.teach_secrets(self.runner.store.redactor());
             if let Some(Err(error)) = self.wait_for(subject.old()) {
                 return Err(anyhow::Error::new(error).context("the manifests of --from cannot be read").into());
             }
@@ -221,7 +222,11 @@ impl Session {
     /// Where each system comes from. Call it before the scenarios run: files may change meanwhile.
     pub(super) fn origins(&self, what: &What) -> Vec<Origin> {
         let selection = what.selection();
-        self.subjects.all.iter().map(|subject| Origin::of(&subject.system, &subject.options, selection.shared_files())).collect()
+        let origins = self.subjects.all.iter().map(|subject| {
+            let own = selection.of_system(&subject.system.name, &subject.config);
+            Origin::of(&subject.system, &subject.options, own.manifests.iter().chain(own.shared_files()))
+        });
+        origins.collect()
     }
 
     /// Waits for what must be known before cases are tried.

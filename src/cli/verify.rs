@@ -18,12 +18,12 @@ use crate::{
     config_file::Config,
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
-    report::{Extras, FORMATS, Format, HTML, Purpose, Run, Style, nearby},
+    report::{Extras, FORMATS, Format, HTML, Purpose, Run, Style, inert, nearby, plural},
     rules,
     scenario::{
         case::{Case, OldManifests},
         protocol::{Comparison, Message, Request, TestFilter},
-        run::{Keeping, add_other_findings},
+        run::{Keeping, add_other_findings, dry_run},
         selection::{Choice, Subjects},
     },
     verdicts::{Exit, ScenarioResult, Verdict, is_generic, survival::Event},
@@ -48,6 +48,9 @@ Examples:
 
   # Test a change over the data of the manifests that run today
   redis-conformance verify new/k8s --from old/k8s
+
+  # Find mistakes in your features without starting anything
+  redis-conformance verify --dry-run
 
   # Test one guarantee and write a report for CI
   redis-conformance verify mcp --guarantee MCP-P5 --report junit=report.xml")]
@@ -83,6 +86,10 @@ pub(super) struct Verify {
     /// Keep up to four failed scenarios running and print how to inspect them, until you press Ctrl-C.
     #[arg(long, conflicts_with = "namespace")]
     keep: bool,
+
+    /// Start nothing. Name every unknown step, missing section and missing object, and exit with 2 if there is one.
+    #[arg(long, conflicts_with_all = ["request", "keep", "reports", "format"])]
+    pub(super) dry_run: bool,
 
     /// Exit with 4 if anything could not be tested.
     #[arg(long)]
@@ -293,6 +300,11 @@ impl Verify {
 
     /// The cases that a run would try. It starts nothing.
     pub(super) fn planned_cases(&self, arguments: &Arguments) -> Result<Vec<Case>, Problem> {
+        self.with_planned_cases(arguments, async |cases| Ok(cases))
+    }
+
+    /// The files of built-in systems exist until `then` returns.
+    fn with_planned_cases<T>(&self, arguments: &Arguments, then: impl AsyncFnOnce(Vec<Case>) -> Result<T, Problem>) -> Result<T, Problem> {
         let config = arguments.config()?;
         let spare = tempfile::tempdir().context("no temporary folder can be created")?;
         let runtime =
@@ -302,9 +314,34 @@ impl Verify {
         let reason = match subjects.without_redis.join("; ") {
             reason if !reason.is_empty() => reason,
             _ if cases.is_empty() => "the arguments select no scenario".to_owned(),
-            _ => return Ok(cases),
+            _ => return runtime.block_on(then(cases)),
         };
         Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) })
+    }
+
+    /// Reads everything that a run would read, and reports the mistakes.
+    pub(super) fn dry_run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+        let report = async |cases: Vec<Case>| -> Result<Exit, Problem> {
+            let (mut documents, mut mistakes) = (self.documents(&arguments.config()?)?, Vec::new());
+            let mut subjects: Vec<_> = cases.iter().map(|case| &case.subject).collect();
+            subjects.sort_by(|one, other| one.system.name.cmp(&other.system.name));
+            subjects.dedup_by(|one, other| Arc::ptr_eq(one, other));
+            for subject in subjects {
+                let own: Vec<Case> = cases.iter().filter(|case| Arc::ptr_eq(&case.subject, subject)).cloned().collect();
+                let coverage = Coverage::of(&subject.system, documents.remove(&subject.system.name).unwrap_or_default());
+                subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
+                mistakes.extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
+            }
+            let count =
+                |is_draft: bool| cases.iter().filter(|case| case.repetition == 1 && case.scenario.steps.is_empty() == is_draft).count();
+            let found = if mistakes.is_empty() { "no mistakes".to_owned() } else { plural(mistakes.len(), "mistake") };
+            let drafts = if count(true) == 0 { String::new() } else { format!(" and {}", plural(count(true), "draft")) };
+            let summary = format!("dry run: {found} in {}{drafts}; nothing was tested\n", plural(count(false), "scenario"));
+            print(&inert(&mistakes.iter().flat_map(|mistake| [mistake.as_str(), "\n"]).chain([summary.as_str()]).collect::<String>()))?;
+            Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
+        };
+        let done = self.check(arguments).and_then(|_| self.with_planned_cases(arguments, report));
+        done.map_err(|problem| Problem { exit: Exit::Usage, ..problem })
     }
 
     async fn cases(&self, subjects: &Subjects, config: &Config) -> Vec<Case> {

@@ -26,16 +26,16 @@ pub(super) struct What {
     #[arg(value_name = "SYSTEM|PATH", value_parser = given::<String>)]
     names: Vec<String>,
 
-    /// Test these manifests instead of the system's own.
+    /// Test these manifests instead of the system's own. Repeat it for several Compose files.
     #[arg(long, value_name = "DIR", value_parser = given::<PathBuf>)]
-    manifests: Option<PathBuf>,
+    manifests: Vec<PathBuf>,
 
     /// Also apply these manifests, such as Secrets that lie outside the tested folder. Can be repeated.
     #[arg(long = "with", value_name = "FILE")]
     with: Vec<PathBuf>,
 
     /// Test only this guarantee, such as MCP-P5. Can be repeated.
-    #[arg(long = "guarantee", value_name = "ID")]
+    #[arg(long = "guarantee", value_name = "ID", value_delimiter = ',')]
     guarantees: Vec<String>,
 
     /// Values for Helm charts, as for `helm template --values`. Can be repeated.
@@ -55,6 +55,9 @@ pub(super) struct What {
     /// Folder for the logs and other evidence of each run.
     #[arg(long, value_name = "DIR", default_value = EVIDENCE, overrides_with = "evidence")]
     pub(super) evidence: PathBuf,
+
+    #[arg(skip)]
+    is_configured: bool,
 
     #[arg(skip)]
     pub(super) old: Option<OldManifests>,
@@ -121,28 +124,29 @@ impl What {
 
     /// The same for the current folder, if it names nothing and the config file has no system.
     pub(super) fn or_here(&self, config: &Config) -> Self {
-        let is_open = self.names.is_empty() && self.manifests.is_none() && config.systems.own.is_empty();
+        let is_open = self.names.is_empty() && self.manifests.is_empty() && config.systems.own.is_empty();
         Self { names: if is_open { vec![".".into()] } else { self.names.clone() }, ..self.clone() }
     }
 
     /// The same for all systems and paths of the config file, if it names nothing.
     pub(super) fn or_configured(&self, config: &Config) -> Self {
-        if !self.names.is_empty() || self.manifests.is_some() {
+        if !self.names.is_empty() || !self.manifests.is_empty() {
             return self.clone();
         }
-        let paths = config.limits.keys().chain(config.systems.own.values().map(|system| &system.manifests));
+        let paths = config.limits.keys().chain(config.systems.own.values().map(|system| &system.manifests)).filter(|path| path.exists());
         let paths: BTreeMap<PathBuf, &PathBuf> = paths.map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path)).collect();
         let outermost = paths.iter().filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
         let is_system = |name: &str| config.systems.own.contains_key(name) || BUILT_INS.find(name).is_some();
         let paths =
             outermost.map(|(_, path)| path.display().to_string()).map(|path| if is_system(&path) { format!("./{path}") } else { path });
-        self.with_names(config.systems.own.keys().cloned().chain(paths).collect()).or_here(config)
+        Self { is_configured: true, ..self.with_names(config.systems.own.keys().cloned().chain(paths).collect()) }.or_here(config)
     }
 
     pub(super) fn selection(&self) -> Selection {
         let Self {
             names,
             manifests,
+            is_configured,
             with,
             guarantees,
             values,
@@ -160,6 +164,7 @@ impl What {
         Selection {
             names,
             manifests,
+            is_configured,
             with,
             guarantees,
             values,

@@ -61,6 +61,7 @@ impl Subject {
             Config { built_ins: BUILT_INS, ..Config::default() },
             None,
             crate::manifest::LoadOptions::of_library(),
+            crate::scenario::case::Parts::default(),
         )
     }
 }

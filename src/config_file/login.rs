@@ -1,20 +1,27 @@
 //! The `clients` section of the config file: logins that the manifests do not hold.
 
 use super::{ConfigError, existing};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
 /// One login. What is left out is discovered.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ClientConfig {
-    /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME`; `None` is every workload.
+    /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME`. Default: every workload.
     pub(crate) workload: Option<String>,
+    /// The ACL user. Default: `default`.
     pub(crate) username: Option<String>,
+    /// The environment variable that holds the password.
     pub(crate) password_env: Option<String>,
+    /// The file that holds the password.
     pub(crate) password_file: Option<PathBuf>,
+    /// A further CA certificate to trust, as PEM.
     pub(crate) ca_file: Option<PathBuf>,
+    /// The client certificate, as PEM.
     pub(crate) cert_file: Option<PathBuf>,
+    /// The key of the client certificate, as PEM.
     pub(crate) key_file: Option<PathBuf>,
 }
 

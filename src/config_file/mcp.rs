@@ -1,5 +1,6 @@
 //! The `mcp` section of the config file: what `tools/list` does not reveal about a server.
 
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 pub const PLACEHOLDERS: [&str; 10] = ["tenant", "TENANT", "host", "port", "endpoint", "url", "database", "user", "password", "text"];
 
 /// A server that the documents name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ServerKind {
     /// Each tenant has a PostgreSQL database.
@@ -22,8 +23,15 @@ pub enum ServerKind {
 /// The settings of all servers.
 pub type McpConfig = BTreeMap<ServerKind, ServerConfig>;
 
+/// The schema of a map would allow any key.
+pub(super) fn schema(generator: &mut SchemaGenerator) -> Schema {
+    let mut schema = generator.subschema_for::<McpConfig>();
+    schema.insert("propertyNames".into(), generator.subschema_for::<ServerKind>().into());
+    schema
+}
+
 /// How to use one server. What is left out is discovered.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerConfig {
     /// The path of the MCP endpoint.
@@ -40,7 +48,7 @@ pub struct ServerConfig {
 }
 
 /// A tool, and arguments that replace or add to the discovered ones.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ToolConfig {
     /// Its name.

@@ -2,6 +2,8 @@
 
 pub mod login;
 pub mod mcp;
+mod named_files;
+mod schema;
 mod systems;
 
 pub use crate::manifest::applications::Use;
@@ -9,12 +11,15 @@ use crate::{
     manifest::{
         ObjectKey,
         applications::{Applications, Usage},
+        guard::real,
         roles::Redis,
     },
     plan::built_in::BuiltIns,
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
+pub(crate) use schema::schema;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -22,7 +27,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-pub(crate) use systems::Systems;
+pub(crate) use systems::{Source, Systems, not_one_project};
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
@@ -30,8 +35,9 @@ pub const FILE: &str = "redis-conformance.yaml";
 const MOST: u64 = 1 << 20;
 
 /// What a user configures.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(title = "redis-conformance.yaml")]
 pub(crate) struct Config {
     /// Findings that `check` waives, and that `gate` lets pass in the change that adds the entry.
     #[serde(default)]
@@ -41,21 +47,26 @@ pub(crate) struct Config {
     pub(crate) clients: Vec<login::ClientConfig>,
     /// The memory and disk that the events which fill Redis share. Default: 8 GiB; never more than a third of what is free.
     #[serde(default, rename = "data-budget")]
+    #[schemars(schema_with = "schema::size")]
     pub(crate) data_budget: Option<ByteSize>,
     /// The data set of `disk-full` and `restart-at-capacity`. Default: what the manifests allow.
     #[serde(default, rename = "data-size")]
+    #[schemars(schema_with = "schema::size")]
     pub(crate) data_size: Option<ByteSize>,
     /// Image as the manifests name it → program on this machine that stands for it.
     #[serde(default)]
     pub(crate) images: BTreeMap<String, PathBuf>,
     /// What cannot be discovered about the user's MCP servers.
     #[serde(default)]
+    #[schemars(schema_with = "mcp::schema")]
     pub(crate) mcp: mcp::McpConfig,
     /// Where images come from.
     #[serde(default)]
     pub(crate) registries: RegistryConfig,
-    /// The workloads that run beside Redis: empty for all, `None` for none.
+    /// The workloads that run beside Redis: `true` for all, or their names.
+    // Here an empty list means all.
     #[serde(default, rename = "run-applications", deserialize_with = "workloads")]
+    #[schemars(with = "Workloads")]
     pub(crate) run_applications: Option<Vec<String>>,
     /// The user's own systems, and the documents of any system.
     #[serde(default)]
@@ -75,14 +86,20 @@ pub(crate) struct Config {
     /// The command line sets this.
     #[serde(skip)]
     pub(crate) built_ins: BuiltIns,
+    /// Where the file is.
+    #[serde(skip)]
+    pub(crate) folder: PathBuf,
 }
 
 /// A finding that the user has dealt with.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Acceptance {
+    /// The id of a finding, an event or a guarantee.
     pub(crate) finding: String,
+    /// Why it is accepted. Reports show this.
     #[serde(deserialize_with = "reason")]
+    #[schemars(extend("pattern" = "\\S"))]
     pub(crate) reason: String,
     /// Limits it to the manifests at or below this path, as the report names them.
     pub(crate) path: Option<PathBuf>,
@@ -93,16 +110,17 @@ fn uses<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<St
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "`run-applications` is true, false or a list of workloads")]
+enum Workloads {
+    All(bool),
+    Named(Vec<String>),
+}
+
 fn workloads<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged, expecting = "`run-applications` is true, false or a list of workloads")]
-    enum Setting {
-        All(bool),
-        Named(Vec<String>),
-    }
-    Ok(match Setting::deserialize(deserializer)? {
-        Setting::All(is_on) => is_on.then(Vec::new),
-        Setting::Named(names) => Some(names).filter(|names| !names.is_empty()),
+    Ok(match Workloads::deserialize(deserializer)? {
+        Workloads::All(is_on) => is_on.then(Vec::new),
+        Workloads::Named(names) => Some(names).filter(|names| !names.is_empty()),
     })
 }
 
@@ -112,15 +130,22 @@ fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D
 }
 
 /// `--require`, `--max-outage`, `--max-loss` and an operator's time to fail over, for one path.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PathLimits {
+    /// The events that each Redis must survive.
     pub(crate) require: Vec<String>,
+    /// The longest time without writes, such as 15s.
     #[serde(deserialize_with = "duration")]
+    #[schemars(schema_with = "schema::duration")]
     pub(crate) max_outage: Option<Duration>,
+    /// The longest time whose writes may be lost, such as 1s.
     #[serde(deserialize_with = "duration")]
+    #[schemars(schema_with = "schema::duration")]
     pub(crate) max_loss: Option<Duration>,
+    /// How long an operator may take to promote a replica. Default: 60s.
     #[serde(deserialize_with = "duration")]
+    #[schemars(schema_with = "schema::duration")]
     pub(crate) operator_failover: Option<Duration>,
 }
 
@@ -129,7 +154,7 @@ fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<
 }
 
 /// How registries are reached, and how much is kept of what they send.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RegistryConfig {
     /// Ask no registry: only images that were pulled before are used.
@@ -139,6 +164,7 @@ pub struct RegistryConfig {
     /// Files with certificates of further authorities.
     pub authorities: Vec<PathBuf>,
     /// After a pull the images that were not used for longest are removed until the others take no more than this.
+    #[schemars(schema_with = "schema::size")]
     pub cache_limit: ByteSize,
 }
 
@@ -181,7 +207,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss, operator-failover), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit), `run-applications:` (true or a list of workloads), `systems:` (name: features, manifests, documents) and `uses:` (workload: cache, queue or store)"
+        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss, operator-failover), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit), `run-applications:` (true or a list of workloads), `systems:` (name: features, manifests, documents, variants, and the flags of `verify` for manifests) and `uses:` (workload: cache, queue or store)"
     )]
     Invalid {
         /// File, line and column.
@@ -242,13 +268,29 @@ impl Config {
         timeouts.filter(|(top, _)| paths.iter().any(|path| is_below(path, top))).map(|(_, timeout)| timeout).min()
     }
 
+    /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
+    pub(crate) fn root(&self) -> PathBuf {
+        let folder = real(&self.folder);
+        folder.ancestors().find(|above| above.join(".git").exists()).unwrap_or(&folder).to_owned()
+    }
+
     /// The file that was named, or else the one in the current folder, or else an empty configuration.
     pub(crate) fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
-        named.or_else(|| Some(Path::new(FILE)).filter(|path| path.exists())).map_or_else(|| Ok(Self::default()), Self::read)
+        Self::find_before(named, None)
+    }
+
+    /// The same before a feature is written, which the file may name already.
+    pub(crate) fn find_before(named: Option<&Path>, feature: Option<&Path>) -> Result<Self, ConfigError> {
+        let path = named.or_else(|| Some(Path::new(FILE)).filter(|path| path.exists()));
+        path.map_or_else(|| Ok(Self::default()), |path| Self::read_before(path, feature))
     }
 
     /// Reads a file; its paths are relative to it.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
+        Self::read_before(path, None)
+    }
+
+    fn read_before(path: &Path, feature: Option<&Path>) -> Result<Self, ConfigError> {
         let mut config = parse(&text_of(path)?, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
         for (image, program) in &mut config.images {
@@ -264,17 +306,11 @@ impl Config {
             *authority = existing(folder, authority, path, "registries.authorities".into())?;
         }
         config.registries.registries().check().map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
-        for (name, system) in &mut config.systems.own {
-            system.features = existing(folder, &system.features, path, format!("systems.{name}.features"))?;
-            system.manifests = existing(folder, &system.manifests, path, format!("systems.{name}.manifests"))?;
-        }
-        for document in config.systems.documents.values_mut().flatten() {
-            *document = folder.join(&*document);
-        }
+        config.systems.resolve(folder, path, feature)?;
         for (manifests, limits) in std::mem::take(&mut config.limits) {
             config.limits.insert(existing(folder, &manifests, path, "limits".into())?, limits);
         }
-        Ok(config)
+        Ok(Self { folder: folder.to_owned(), ..config })
     }
 }
 
@@ -350,6 +386,9 @@ mod tests {
     #[case::unknown_key("image:\n  a: b\n", "c.yaml:1:1", "image")]
     #[case::unknown_key_below("systems:\n  shop:\n    features: f\n    manifest: k\n", "c.yaml:4:5", "manifest")]
     #[case::missing_key("systems:\n  shop:\n    features: f\n", "c.yaml:", "manifests")]
+    #[case::unknown_key_of_a_variant("systems:\n  shop:\n    variants:\n      a: {features: f}\n", "c.yaml:4:", "features")]
+    #[case::a_map_of_values("systems:\n  shop:\n    set: {a: b}\n", "c.yaml:3:", "[KEY=VALUE]")]
+    #[case::values_without_manifests("systems:\n  mcp: {documents: [a.md], values: a.yaml}\n", "c.yaml:", "features")]
     #[case::unknown_server("mcp:\n  postgress: {}\n", "c.yaml:2:", "pdf-generator")]
     #[case::unknown_placeholder("mcp:\n  minio:\n    environment:\n      A: '{hots}'\n", "c.yaml:", "unknown placeholder {hots}")]
     #[case::unquoted_placeholder("mcp:\n  minio:\n    environment:\n      A: {host}\n", "c.yaml:", "needs quotes")]

@@ -1,33 +1,137 @@
 //! The key `systems` of the config file. An entry with only `documents` is for a built-in system.
 
-use super::SystemPaths;
+use super::{ConfigError, SystemPaths, existing};
+use crate::manifest::{compose::is_compose_file, is_chart_reference, normal};
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 /// What the config file says about systems, by their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Systems {
+    /// Of several Compose files, `manifests` is the last.
     pub(crate) own: BTreeMap<String, SystemPaths>,
+    pub(crate) sources: BTreeMap<String, Source>,
+    /// By system and name. One without manifests has those of its system.
+    pub(crate) variants: BTreeMap<String, BTreeMap<String, Source>>,
     /// The Markdown files of each system that has an entry.
     pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Entry {
-    features: Option<PathBuf>,
-    manifests: Option<PathBuf>,
-    #[serde(default)]
-    documents: Vec<PathBuf>,
+/// The arguments with which `verify PATH` would test the same manifests.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) manifests: Vec<PathBuf>,
+    pub(crate) with: Vec<PathBuf>,
+    pub(crate) values: Vec<PathBuf>,
+    pub(crate) set: Vec<String>,
+    pub(crate) version: Option<String>,
+    pub(crate) release_name: Option<String>,
+    pub(crate) release_namespace: Option<String>,
+    pub(crate) releases: Vec<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a text or a list, such as `values: [a.yaml, b.yaml]` or `set: [KEY=VALUE]`")]
+#[schemars(inline)]
+enum Texts {
+    One(String),
+    Several(Vec<String>),
+    // A folder may be named `7.2`.
+    #[schemars(skip)]
+    Number(serde_json::Number),
+}
+
+/// The items of a key, or `others` if it is left out.
+fn items_or<T: Clone + From<String>>(key: Option<&Texts>, others: &[T]) -> Vec<T> {
+    match key {
+        None => others.to_vec(),
+        Some(Texts::One(text)) => vec![text.clone().into()],
+        Some(Texts::Several(texts)) => texts.iter().cloned().map(T::from).collect(),
+        Some(Texts::Number(number)) => vec![number.to_string().into()],
+    }
+}
+
+/// Adds the keys of a [`Source`] to a struct. With `#[serde(flatten)]` an error would lose its line.
+macro_rules! with_source {
+    ($(#[$about:meta])* struct $name:ident { $($fields:tt)* }) => {
+        #[derive(Deserialize, JsonSchema)]
+        #[serde(deny_unknown_fields, rename_all = "kebab-case")]
+        $(#[$about])*
+        struct $name {
+            $($fields)*
+            /// A file, a folder, a kustomization, a Helm chart, or a list of Compose files in the order of `-f`.
+            manifests: Option<Texts>,
+            /// Further manifests to apply, such as Secrets, as for `--with`.
+            with: Option<Texts>,
+            /// Files with values for Helm charts, as for `--values`.
+            values: Option<Texts>,
+            /// Values for Helm charts, each as KEY=VALUE, as for `--set`.
+            set: Option<Texts>,
+            /// The version of a chart that is named as oci://… or REPO/CHART.
+            version: Option<String>,
+            /// The release name for a chart that no file declares.
+            release_name: Option<String>,
+            /// The namespace for a chart that no file declares.
+            release_namespace: Option<String>,
+            /// Of the Flux, Argo CD and helmfile releases, the only ones to test.
+            release: Option<Texts>,
+        }
+
+        impl $name {
+            /// Keys that it leaves out are those of `base`, except for the manifests.
+            fn source(&self, base: &Source) -> Source {
+                Source {
+                    manifests: items_or(self.manifests.as_ref(), &[]),
+                    with: items_or(self.with.as_ref(), &base.with),
+                    values: items_or(self.values.as_ref(), &base.values),
+                    set: items_or(self.set.as_ref(), &base.set),
+                    version: self.version.as_ref().or(base.version.as_ref()).cloned(),
+                    release_name: self.release_name.as_ref().or(base.release_name.as_ref()).cloned(),
+                    release_namespace: self.release_namespace.as_ref().or(base.release_namespace.as_ref()).cloned(),
+                    releases: items_or(self.release.as_ref(), &base.releases),
+                }
+            }
+        }
+    };
+}
+
+with_source! {
+    /// Features, and the manifests that they are about. A built-in system takes only `documents`.
+    #[schemars(rename = "System", extend("anyOf" = [{"required": ["features", "manifests"]}, {"required": ["documents"], "maxProperties": 1}]))]
+    struct Entry {
+        /// A folder of `.feature` files, or one file.
+        features: Option<PathBuf>,
+        /// The Markdown files that make the promises.
+        #[serde(default)]
+        documents: Vec<PathBuf>,
+        /// Other forms of the manifests, by the names that steps use.
+        #[serde(default)]
+        variants: BTreeMap<String, Variant>,
+    }
+}
+
+with_source! {
+    /// Each key replaces the same key of the system.
+    struct Variant {}
 }
 
 impl<'de> Deserialize<'de> for Systems {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut systems = Self::default();
         for (name, entry) in BTreeMap::<String, Entry>::deserialize(deserializer)? {
-            match (entry.features, entry.manifests) {
-                (Some(features), Some(manifests)) => drop(systems.own.insert(name.clone(), SystemPaths { features, manifests })),
-                (None, None) if !entry.documents.is_empty() => {}
+            let source = entry.source(&Source::default());
+            let variants: BTreeMap<_, _> = entry.variants.iter().map(|(name, variant)| (name.clone(), variant.source(&source))).collect();
+            match (entry.features, source.manifests.last().cloned()) {
+                (Some(features), Some(manifests)) => {
+                    systems.own.insert(name.clone(), SystemPaths { features, manifests });
+                    systems.sources.insert(name.clone(), source);
+                    systems.variants.insert(name.clone(), variants);
+                }
+                (None, None) if !entry.documents.is_empty() && source == Source::default() && variants.is_empty() => {}
                 (Some(_), None) => return Err(D::Error::missing_field("manifests")),
                 (None, _) => return Err(D::Error::missing_field("features")),
             }
@@ -35,4 +139,75 @@ impl<'de> Deserialize<'de> for Systems {
         }
         Ok(systems)
     }
+}
+
+impl JsonSchema for Systems {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "Systems".into()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        BTreeMap::<String, Entry>::json_schema(generator)
+    }
+}
+
+impl Systems {
+    /// The paths that the entry of a system names for its scenarios.
+    pub(crate) fn files(&self, name: &str) -> Vec<&PathBuf> {
+        let sources = self.sources.get(name).into_iter().chain(self.variants.get(name).into_iter().flat_map(BTreeMap::values));
+        let paths = sources.flat_map(|source| source.manifests.iter().chain(&source.with).chain(&source.values));
+        self.own.get(name).map(|system| &system.features).into_iter().chain(paths).collect()
+    }
+
+    /// Checks the entries and resolves their paths against the folder of the config file. The `unwritten` feature need not exist.
+    pub(super) fn resolve(&mut self, folder: &Path, file: &Path, unwritten: Option<&Path>) -> Result<(), ConfigError> {
+        // The three maps have the same keys.
+        for (((name, paths), source), variants) in self.own.iter_mut().zip(self.sources.values_mut()).zip(self.variants.values_mut()) {
+            paths.features = match unwritten.filter(|feature| normal(&folder.join(&paths.features)) == normal(feature)) {
+                Some(feature) => feature.to_owned(),
+                None => existing(folder, &paths.features, file, format!("systems.{name}.features"))?,
+            };
+            source.resolve(folder, file, &format!("systems.{name}"))?;
+            paths.manifests = source.manifests.last().cloned().unwrap_or_default();
+            for (variant, source) in variants {
+                source.resolve(folder, file, &format!("systems.{name}.variants.{variant}"))?;
+            }
+        }
+        for document in self.documents.values_mut().flatten() {
+            *document = folder.join(&*document);
+        }
+        Ok(())
+    }
+}
+
+impl Source {
+    /// Whether its path alone gives the same objects.
+    pub(crate) fn is_one_path(&self) -> bool {
+        *self == Self { manifests: self.manifests.iter().take(1).cloned().collect(), ..Self::default() }
+    }
+
+    fn resolve(&mut self, folder: &Path, file: &Path, key: &str) -> Result<(), ConfigError> {
+        let has_version = self.version.is_some();
+        let is_remote = |path: &Path| !folder.join(path).exists() && is_chart_reference(&path.to_string_lossy(), has_version);
+        for (name, paths) in [("manifests", &mut self.manifests), ("with", &mut self.with), ("values", &mut self.values)] {
+            for path in paths.iter_mut().filter(|path| name != "manifests" || !is_remote(path)) {
+                *path = existing(folder, path, file, format!("{key}.{name}"))?;
+            }
+        }
+        let wrong = |problem: String| Err(ConfigError::Invalid { place: file.display().to_string(), problem });
+        if let Some(problem) = not_one_project(&self.manifests, "`with`") {
+            return wrong(format!("{key}.manifests: {problem}"));
+        }
+        // The entry is not quoted: it may be a password.
+        match self.set.iter().position(|set| !set.contains('=')) {
+            Some(index) => wrong(format!("entry {} of {key}.set has no `=`; write KEY=VALUE", index + 1)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further manifests.
+pub(crate) fn not_one_project(paths: &[PathBuf], with: &str) -> Option<String> {
+    let other = paths.iter().find(|path| paths.len() > 1 && !is_compose_file(path))?;
+    Some(format!("only Compose files can be merged, and {} is none; name one path, and the others under {with}", other.display()))
 }

@@ -21,6 +21,7 @@ pub(crate) use object::{
     image::Family,
     index::Index,
     meaning::meaning,
+    yaml::only_document,
 };
 pub(crate) use redis::{
     concern::{Concern, has_redis_below},

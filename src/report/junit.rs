@@ -147,6 +147,7 @@ fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase 
 fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     let mut lines = vec![scenario.place.to_string()];
     lines.extend([step, message].into_iter().filter(|line| !line.is_empty()).map(ToOwned::to_owned));
+    lines.extend(super::violation::step_lines(scenario).map(|line| format!("feature {line}")));
     lines.extend(scenario.manifests.iter().map(|place| format!("manifest {place}")));
     lines.extend(scenario.evidence.iter().map(|path| format!("evidence {}", nearby(path))));
     lines.join("\n")

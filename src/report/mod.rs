@@ -50,7 +50,7 @@ pub use recording::Recording;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 pub use style::{ColorWhen, Style};
-pub(crate) use style::{Paint, first_large, inert};
+pub(crate) use style::{Paint, first_large, inert, plural};
 pub use terminal::nearby;
 pub(crate) use terminal::{command_line, shell_words};
 pub(crate) use tour::Tour;

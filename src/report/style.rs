@@ -148,7 +148,7 @@ pub(crate) fn first_large(text: &str) -> String {
 }
 
 /// `1 scenario`, `2 scenarios`.
-pub(super) fn plural(number: usize, word: &str) -> String {
+pub(crate) fn plural(number: usize, word: &str) -> String {
     if number == 1 { format!("1 {word}") } else { format!("{number} {word}s") }
 }
 

@@ -1,6 +1,9 @@
 //! The named rows in which the formats for people explain a scenario that did not hold.
 
-use super::causes::{reason_of, step_and_message};
+use super::{
+    causes::{reason_of, step_and_message},
+    nearby,
+};
 use crate::verdicts::{Outcome, ScenarioResult, finding::Finding};
 
 const LONGEST_LINE: usize = 480;
@@ -21,6 +24,7 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     } else {
         rows.extend([("step", step.to_owned()), ("because", reason.to_owned())]);
     }
+    rows.extend(step_lines(scenario).map(|line| ("feature", line)));
     rows.extend(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
     rows.extend(scenario.causes().map(|cause| ("cause", format!("{}: {}", cause.label(), cause.text))));
     rows.extend(scenario.lines().map(|place| ("manifest", place.to_string())));
@@ -30,6 +34,13 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     rows.into_iter()
         .map(|(name, text)| (name, if name == "values" { text } else { text.lines().map(shortened).collect::<Vec<_>>().join("\n") }))
         .collect()
+}
+
+/// Where the step stands that ended the scenario, if it has an inner step or left no verdict.
+pub(super) fn step_lines(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
+    let is_needed = scenario.step_lines.len() > 1 || matches!(scenario.outcome, Outcome::Broken { .. });
+    let lines = scenario.step_lines.iter().filter(move |_| is_needed);
+    lines.map(|line| format!("{}:{}: {}", nearby(&line.place.file), line.place.line, line.step()))
 }
 
 /// A line without the middle of a long reply. Errors end with their reason.

@@ -56,7 +56,8 @@ impl<'a> StandIn<'a> {
         let lines = || [error].into_iter().chain(log.iter().map(String::as_str));
         let module = || lines().find(|line| Logged::ModuleNotOpened.is_in(line)).map(|line| self.lack("a module", line));
         let command = error.contains("no such file or directory").then(|| self.lack("a program", error));
-        command.or_else(|| self.lacks_program(lines())).or_else(module).or_else(|| self.lacks_setting(log))
+        let build = || lines().find(|line| Logged::NotInBuild.is_in(line)).map(|line| self.lack("a build option", line));
+        command.or_else(|| self.lacks_program(lines())).or_else(module).or_else(build).or_else(|| self.lacks_setting(log))
     }
 
     /// A command that a start script does not find. The image may have it at any path.
@@ -165,5 +166,12 @@ mod tests {
     ) {
         let log: Vec<String> = names.iter().map(|name| format!(">>> '{name} 1'")).chain([error.to_owned()]).collect();
         assert_eq!(StandIn { image, is_other_version }.lacks_to_start("", &log).is_some(), expected);
+    }
+
+    #[test]
+    fn the_image_may_be_built_with_another_allocator() {
+        let log = [">>> 'activedefrag yes'", "Active defragmentation cannot be enabled: it requires a Redis server compiled with"]
+            .map(Into::into);
+        assert!(StandIn { image: "redis:7", is_other_version: false }.lacks_to_start("", &log).is_some());
     }
 }

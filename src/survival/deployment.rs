@@ -150,7 +150,7 @@ impl Deployment {
 
     /// The address and login of a member that has answered.
     pub(crate) fn endpoint(&self, member: &Member) -> Result<Endpoint> {
-        let login = self.server(member)?.access.known().ok_or_else(|| Error::Undecided(member.to_string()))?;
+        let login = self.server(member)?.access.known(&member.uid).ok_or_else(|| Error::Undecided(member.to_string()))?;
         Ok(login.at(&member.ip, login.port))
     }
 

@@ -40,6 +40,8 @@ wordings! {
     UnknownSetting: ["Bad directive", "Unresolved Configuration"], ["unknown-setting"];
     RefusedLine: [REFUSED_LINE], ["unknown-setting", "unresolved-master"];
     ModuleNotOpened: [" failed to load: "], ["missing-module"];
+    // Only some builds lack it.
+    NotInBuild: ["defragmentation cannot be enabled"], [];
     ModuleAborts: ["Can't load module from"], ["missing-module"];
 
     Sigterm: ["Received SIGTERM"], ["shutdown"];

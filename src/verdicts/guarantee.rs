@@ -172,6 +172,8 @@ impl ScenarioResult {
             gap: None,
             qualifiers: Vec::new(),
             steps: Vec::new(),
+            last_step: None,
+            step_lines: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),
             manifests: Vec::new(),

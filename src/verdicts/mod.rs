@@ -19,7 +19,7 @@ pub(crate) mod survival;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{manifest::Place, targets::Capability};
+use crate::{manifest::Place, plan::spec::Line, targets::Capability};
 use cause::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
@@ -105,8 +105,14 @@ pub struct ScenarioResult {
     /// What limits its tick, if it passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) qualifiers: Vec<Qualifier>,
-    /// Each step that was begun, in order.
+    /// Each step that was begun, in order and as the scenario has it.
     pub steps: Vec<StepResult>,
+    /// The index of the last one among the scenario's expanded steps.
+    #[serde(skip)]
+    pub(crate) last_step: Option<usize>,
+    /// The line of the step that did not hold, then that of each definition down to the inner step.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) step_lines: Vec<Line>,
     /// What was measured or found on the way: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     #[serde(default)]
     pub notes: Vec<String>,

@@ -18,6 +18,8 @@ pub(crate) enum Qualifier {
     WithoutContainer { container: String },
     /// A copy of the manifests ran, in which the run had repaired a fault.
     RepairedCopy,
+    /// A long bound on lost writes was judged by this, such as `the save rules`, and by a run that did not wait for it.
+    Shortened { by: String },
 }
 
 impl ScenarioResult {
@@ -54,11 +56,13 @@ impl Guarantee<'_> {
 /// One phrase for each kind of qualifier.
 fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
     let (mut added, mut containers, mut members, mut is_repaired) = (Vec::new(), Vec::new(), Vec::new(), false);
+    let mut settings = Vec::new();
     for qualifier in qualifiers {
         let (names, name) = match qualifier {
             Qualifier::Added { what } => (&mut added, what),
             Qualifier::WithoutContainer { container } => (&mut containers, container),
             Qualifier::NotAsked { member, .. } => (&mut members, member),
+            Qualifier::Shortened { by } => (&mut settings, by),
             Qualifier::RepairedCopy => {
                 is_repaired = true;
                 continue;
@@ -73,6 +77,7 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
         is_repaired.then(|| "on a repaired copy".to_owned()),
         listed(&added).map(|added| format!("in a variant with the {added} that the run added")),
         listed(&containers).map(|containers| format!("without the container{plural} {containers}")),
+        listed(&settings).map(|by| format!("judged by {by} and a shortened run")),
         listed(&members).map(|members| format!("not asked: {members}")),
     ];
     phrases.into_iter().flatten().collect()

@@ -1,10 +1,7 @@
 //! Features keep working: each phrase still leads to exactly one function.
 
 use crate::shop;
-use cucumber::{
-    World as _,
-    gherkin::{Feature, GherkinEnv, Step},
-};
+use cucumber::gherkin::{Feature, GherkinEnv, Step};
 use redis_conformance::{spec::Document, steps::World};
 
 /// Names the steps behind which there is no function, or more than one.

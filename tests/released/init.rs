@@ -25,3 +25,10 @@ fn its_uses_are_still_read_also_if_all_are_commented_out() {
     fs::write(&file, "uses:\n  # redis: store # nothing shows its use\n").expect("written");
     assert!(Config::read(file.path()).expect("a config").uses.is_empty());
 }
+
+#[test]
+fn the_keys_of_a_system_and_its_variants_still_choose_the_manifests() {
+    let file = shop::files().with_file_name("systems").join("redis-conformance.yaml");
+    let output = shop::run(shop::folder().path(), &format!("redis-conformance verify shop --config '{}' 2>&1", file.display()));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}

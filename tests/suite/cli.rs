@@ -128,6 +128,17 @@ fn phrases_are_found_by_words_in_any_order_and_case() {
     assert!(!found.contains("Redis runs from the manifests"), "{found}");
 }
 
+#[test]
+fn special_steps_are_listed_on_request_and_the_export_has_every_form() {
+    let has_tenants = |arguments: &[&str]| text(&run(arguments).stdout).contains("tenant");
+    assert!(!has_tenants(&["steps"]) && has_tenants(&["steps", "--all"]) && has_tenants(&["steps", "--all", "--format", "json"]));
+    let export = text(&run(&["steps", "--format", "cucumber"]).stdout);
+    for line in ["defineParameterType({ name: 'addressee', regexp: /the master|", "Given(\"{string} is sent to each Sentinel\", () => {});"]
+    {
+        assert!(export.contains(line), "{export}");
+    }
+}
+
 /// Its own nft refuses what only policies need, as a kernel may.
 #[test]
 fn a_set_with_policies_never_runs_without_them() {

@@ -1,9 +1,6 @@
 //! Features, phrases, catalogue and mutants fit together; all of it without a target.
 
-use cucumber::{
-    World as _,
-    gherkin::{Step, StepType},
-};
+use cucumber::gherkin::{Step, StepType};
 use redis_conformance::{
     case::{DISRUPTIVE, SHARED},
     mutants,
@@ -105,10 +102,26 @@ fn every_alias_names_a_step_of_the_same_keyword() {
         let ty = [StepType::Given, StepType::When, StepType::Then].into_iter().find(|ty| format!("{ty:?}") == alias.keyword);
         let meant = alias.explanation.split('`').nth(1).expect("a step in backticks");
         let step = Step::builder().keyword(String::new()).ty(ty.expect("a keyword")).value(meant.into()).build();
-        assert!(matches!(collection.find(&step), Ok(Some((_, _, Some(location), _))) if !location.path.ends_with("aliases.rs")), "{meant}");
+        assert!(matches!(collection.find(&step), Ok(Some((_, _, Some(location), _))) if !location.path.contains("/aliases.")), "{meant}");
         seen += 1;
     }
     assert!(seen > 20, "only {seen} aliases were found");
+}
+
+#[test]
+fn every_built_in_definition_expands_to_steps_with_a_function() {
+    let mut aliases = phrases();
+    aliases.retain(|phrase| phrase.place.file.ends_with("aliases.feature"));
+    let steps: String = aliases.iter().map(|alias| format!("{} {}\n", alias.keyword, alias.expression)).collect();
+    let steps = steps.replace("{int}", "2").replace("{string}", "\"a\"");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}Then Redis is ready within 1 s\n")).expect("written");
+    let (document, collection) = (Document::read(file.path()).expect("a feature"), World::collection());
+    for step in &document.guarantees[0].scenarios[0].steps {
+        let found = collection.find(step);
+        assert!(matches!(found, Ok(Some((_, _, Some(location), _))) if location.path.ends_with(".rs")), "{step}");
+    }
+    assert!(aliases.len() > 20, "only {} definitions were found", aliases.len());
 }
 
 #[test]
@@ -149,7 +162,7 @@ const DISTURBING: &[&str] = &[
     "the node of Redis is drained",
     "the node of the master is lost",
     "the nodes that run Redis are drained, one after the other",
-    "only 2 nodes take pods",
+    "only 2 nodes are schedulable",
     "the whole cluster is stopped and started",
     "a cluster without a default storage class",
 ];
@@ -172,7 +185,7 @@ fn what_disturbs_a_whole_cluster_is_tagged_and_nothing_else() {
 
 /// What scenarios that share a deployment may do to it: all of this leaves what others have there as it was.
 const HARMLESS: &[&str] = &[
-    "users are kept apart",
+    "runAsUser is enforced",
     "clients have written tenants to databases 0, 1 and 2",
     "each server's tenants are written to the database that it is configured for",
     "the tenant {string} has a PostgreSQL database with the table {string}",
@@ -182,7 +195,7 @@ const HARMLESS: &[&str] = &[
     "the tenant {string} is registered at the {string} server with 64 KiB of special characters",
     "the tenant {string} is registered at the {string}, {string} and {string} servers at once",
     "the tenant {string} of the {string} server is written to Redis by another server, with the text {string}",
-    "somebody wants to register the tenant {string} at the {string} server",
+    "a client tries to register the tenant {string} at the {string} server",
     "the {string} server gets this request, as JSON and with no other header",
     "the dispatcher is ready",
     "a job is in flight",

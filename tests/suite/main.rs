@@ -17,6 +17,7 @@ mod images;
 mod installed;
 mod keep;
 mod logins;
+mod long_promises;
 mod manifest_load;
 mod manifest_mutations;
 mod manifest_roles;

@@ -49,12 +49,12 @@ fn chain(steps: &[&str], container: &Value, pod: &Value) -> Chain {
     // The probes of a frozen container run side by side: the later of both counts.
     let mut leaves = None;
     for step in steps {
-        if ["Redis runs", "Redis is ready", "Redis serves again", "Redis is rolled out"].iter().any(|words| step.contains(words)) {
+        if ["Redis runs", "Redis is ready", "Redis is rolled out"].iter().any(|words| step.contains(words)) {
             waits.extend(leaves.take());
             waits.push(ready(container));
-        } else if step.contains("it leaves the Service within") {
+        } else if step.contains("the pod leaves the Service within") {
             leaves = seen(container, "readinessProbe");
-        } else if step.contains("it is restarted within") {
+        } else if step.contains("the container is restarted within") {
             let liveness = seen(container, "livenessProbe");
             let earlier = leaves.take();
             waits.extend([earlier, liveness].into_iter().flatten().max_by_key(|wait| wait.least));
@@ -121,11 +121,11 @@ mod tests {
             "readinessProbe": { "initialDelaySeconds": 5, "periodSeconds": 10, "timeoutSeconds": 3 },
         });
         let steps = [
-            "Given Redis runs from the manifests",
+            "Given Redis runs",
             "When Redis is frozen",
-            "Then it leaves the Service within the time that its readiness probe gives",
-            "And it is restarted within the time that its liveness probe and grace period give",
-            "And Redis is ready again within 60 seconds",
+            "Then the pod leaves the Service within the time that its readiness probe allows",
+            "And the container is restarted within the time that its liveness probe and grace period allow",
+            "And Redis is ready within 60 seconds",
         ];
         let chain = chain(&steps, &container, &json!({}));
         assert_eq!((chain.least().as_secs(), chain.most().as_secs()), (5 + 33 + 30 + 5, 5 + 48 + 30 + 5));
@@ -133,6 +133,6 @@ mod tests {
 
     #[test]
     fn without_fields_nothing_is_imposed() {
-        assert_eq!(chain(&["Given Redis runs from the manifests"], &json!({}), &json!({})), Chain::default());
+        assert_eq!(chain(&["Given Redis runs"], &json!({}), &json!({})), Chain::default());
     }
 }

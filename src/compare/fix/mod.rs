@@ -36,6 +36,12 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     request.what.names(&request.config)?;
     let what =
         request.what.with_paths(|path| if path.is_absolute() { Path::new(".").join(relative(&here, path)) } else { path.to_owned() });
+    let names = what.names_given().to_vec();
+    // The runs on a copy get the system's keys as flags, so that they read the copy's files.
+    let what = match (names.first(), what.manifests_given()) {
+        (Some(system), Some(_)) => what.of_system(system, &request.config),
+        _ => what.clone(),
+    };
     let loading = what.load_options(&request.config);
     let interrupted = || Problem { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted; no file was changed") };
     let deployments = cancel.run_until_cancelled(deployments(&what, &loading)).await.ok_or_else(interrupted)??;
@@ -48,7 +54,7 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     let search = Search {
         request,
         options: options(&what.of_a_path()),
-        system: what.manifests_given().map(|_| [what.names_given().to_vec(), options(&what)].concat()),
+        system: what.manifests_given().map(|_| [names, options(&what)].concat()),
         scratch: scratch.path().canonicalize().context("the temporary folder cannot be read")?,
         here: here.clone(),
         loading: loading.clone(),
@@ -65,12 +71,12 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
 
 async fn deployments(what: &Selection, options: &LoadOptions) -> Result<Vec<Deployment>, Problem> {
     let named = || what.names_given().iter().map(PathBuf::from).collect();
-    let paths: Vec<PathBuf> = what.manifests_given().map_or_else(named, |manifests| vec![manifests.to_owned()]);
+    let paths: Vec<PathBuf> = if what.manifests.is_empty() { named() } else { what.manifests.clone() };
     if !paths.iter().all(|path| path.exists()) || what.reads_standard_input() {
         return Err(Problem::usage("fix edits your files: name one file or folder, or a system with --manifests DIR"));
     }
-    if let Some(manifests) = what.manifests_given() {
-        return Ok(vec![Candidate::named(manifests, options).load(options).await]);
+    if !what.manifests.is_empty() {
+        return Ok(vec![Candidate::of_paths(&paths, options).load(options).await]);
     }
     let inventory = Inventory::of(&paths, options).await.map_err(problem_of)?;
     if inventory.deployments.is_empty() {

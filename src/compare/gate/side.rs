@@ -56,10 +56,15 @@ impl<'a> Side<'a> {
             |name: &&String| is_system(name) || !has_candidate(name.as_ref()) && (Path::new(name).exists() || what.is_chart(name));
         let named: Vec<String> =
             given.iter().filter(is_named).chain(config.systems.own.keys().filter(|_| given.is_empty())).cloned().collect();
-        let manifests = |name: &String| {
-            what.manifests_given().or(config.systems.own.get(name).map(|system| &*system.manifests)).unwrap_or(name.as_ref()).to_owned()
+        let roots_of = |name: &String| {
+            let mut roots = Vec::new();
+            for one in what.with_variants(name, &config) {
+                let paths = if one.manifests.is_empty() { vec![PathBuf::from(name)] } else { one.manifests.clone() };
+                roots.extend(Candidate::of_paths(&paths, &listing).roots(&listing).into_iter().chain(one.shared_files().cloned()));
+            }
+            roots
         };
-        let roots = named.iter().map(|name| (name.clone(), Candidate::named(&manifests(name), &listing).roots(&listing)));
+        let roots = named.iter().map(|name| (name.clone(), roots_of(name)));
         let roots: Vec<_> =
             roots.chain(survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots(&listing)))).collect();
         let graph = InputGraph::within(&version.top, listing.clone());
@@ -67,7 +72,8 @@ impl<'a> Side<'a> {
         side.inputs = roots
             .into_iter()
             .map(|(name, roots)| {
-                let inputs = side.graph.inputs(&roots);
+                let mut inputs = side.graph.inputs(&roots);
+                inputs.files.extend(side.config.named_files(&name).into_iter().filter(|file| file.is_file()));
                 (name, side.with_shared(inputs))
             })
             .collect();
@@ -156,8 +162,7 @@ impl<'a> Side<'a> {
         name: &str,
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
     ) -> Result<Rendered, Problem> {
-        let mut paths = self.config.systems.own.get(name).into_iter().flat_map(|system| [&system.features, &system.manifests]);
-        if let Some(path) = paths.find(|path| !what.trust.admits_path(path)) {
+        if let Some(path) = self.config.systems.files(name).into_iter().find(|path| !what.trust.admits_path(path)) {
             return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
         }
         let subject = what.subject_of(name, &self.config, &self.version.program)?;
@@ -165,6 +170,12 @@ impl<'a> Side<'a> {
         record_scripts(&subject.system, &what.trust);
         if let Some(loaded) = loaded {
             subject.take(&subject.system.manifests, loaded).await;
+        }
+        // What the base reaches is recorded now, before the change is rendered.
+        for variant in subject.parts.variants.values() {
+            if let Err(error) = variant.manifests().await {
+                tracing::debug!(%error, "the scenarios that use this variant report it");
+            }
         }
         match subject.manifests().await {
             Ok(set) => Ok(Rendered { subject, set }),
@@ -202,7 +213,7 @@ fn record_scripts(system: &System, trust: &Trust) {
             .flat_map(|scenario| &scenario.steps)
     };
     let mut scripts: Vec<String> =
-        steps().filter(|step| step.value.ends_with(" carried out")).filter_map(|step| step.docstring.clone()).collect();
+        steps().filter(|step| step.value.starts_with("the document's ")).filter_map(|step| step.docstring.clone()).collect();
     if steps().any(|step| step.value.starts_with("the runbook's ") || step.value == "Redis has a certificate") {
         let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());
         scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));

@@ -13,7 +13,7 @@ use crate::{
         inventory::{Candidate, Kind},
         pointer,
     },
-    plan::spec::{Document, Guarantee, Scenario, System},
+    plan::spec::{Document, Guarantee, Scenario, System, role},
     survival::run::peers,
 };
 use std::{
@@ -29,7 +29,7 @@ pub(super) struct State {
     pub(super) content: String,
     /// Cache key: the content with its line numbers.
     pub(super) places: String,
-    /// The content without the objects: features, programs and clients.
+    /// The content without the objects: features, programs, clients and variants.
     pub(super) surroundings: String,
     /// What Redis needs.
     pub(super) needed: ManifestSet,
@@ -82,7 +82,13 @@ fn line<'p>(place: &'p Place, version: &Version) -> (&'p Path, u64, u64) {
 fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &Version) -> String {
     let of_scenario = |scenario: &Arc<Scenario>| {
         let Scenario { name, place, steps, tags } = scenario.as_ref();
-        digest((name, line(place, version), steps, tags))
+        // The span of an expanded step depends on what else the process has read.
+        let steps = steps.iter().map(|step| {
+            let lines = scenario.lines(step);
+            let lines: Vec<_> = lines.iter().map(|written| (written.step(), line(&written.place, version))).collect();
+            digest((lines, role(step), step.ty, &step.value, &step.docstring, step.table.as_ref().map(|table| &table.rows)))
+        });
+        digest((name, line(place, version), steps.collect::<Vec<_>>(), tags))
     };
     let of_guarantee = |Guarantee { id, promise, reasoning, scenarios }: &Guarantee| {
         digest((id, promise, reasoning, scenarios.iter().map(of_scenario).collect::<Vec<_>>()))
@@ -93,10 +99,16 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
 impl State {
     /// `None` without a Redis that can run on the target.
     pub(super) async fn of(side: &Side<'_>, Rendered { subject, set: whole }: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
-        let (System { name, manifests, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
+        let (System { name, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
         let roles = Roles::of(whole);
         let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(whole)).collect();
-        if roles.redis.is_empty() && resources.is_empty() {
+        let mut variants = Vec::new();
+        for (name, variant) in &subject.parts.variants {
+            variants.push((name, variant.manifests().await.ok()));
+        }
+        // One that cannot be read may have a Redis.
+        let is_in_variant = variants.iter().any(|(_, set)| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
+        if roles.redis.is_empty() && resources.is_empty() && !is_in_variant {
             return None;
         }
         let (mut needed, applications) = (whole.relevant(&roles), subject.applications().await);
@@ -117,7 +129,12 @@ impl State {
         let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
         // Guarantees are compared with their places in the feature: a change there runs them.
         let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
-        let surroundings = digest((features, images, clients, faults));
+        // A team's steps may read any object, and files.
+        let files = subject.config.named_files(name).into_iter().filter(|file| file.is_file() && subject.options.trust.admits_path(file));
+        let files: Vec<_> = files.map(|file| std::fs::read(file).ok()).collect();
+        let own = subject.config.systems.own.contains_key(name).then(|| (whole.hashes(), files));
+        let variants: Vec<_> = variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.hashes()))).collect();
+        let surroundings = digest((features, images, clients, faults, own, variants));
         let content = digest((&hashes, &surroundings));
         let lines = needed.set.objects.iter().flat_map(|object| object.places.values());
         let lines = lines.chain(applications.connections.iter().map(|one| &one.place));
@@ -133,7 +150,7 @@ impl State {
         let claims = redis.iter().flat_map(|key| claims(whole, key)).collect();
         let redis = redis.into_iter().map(ToString::to_string).chain(resources.iter().map(|resource| resource.key().to_string())).collect();
         let text = |path: &PathBuf| path.display().to_string();
-        let paths: Vec<String> = candidate.map_or_else(|| vec![text(manifests)], |candidate| candidate.paths.iter().map(text).collect());
+        let paths: Vec<String> = candidate.map_or(subject.paths(), |candidate| candidate.paths.as_slice()).iter().map(text).collect();
         let with = candidate.map(|candidate| candidate.with.clone()).unwrap_or_default();
         let caches = roles.redis.iter().filter(|one| applications.evident_cache(one).is_some());
         let declared = subject.releases().into_iter().flat_map(|all| &all.declared);

@@ -99,10 +99,10 @@ async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Result
         (runs.events.is_empty() || runs.events.iter().any(|choice| choice.includes(Event::Upgrade))) && runs.what(version).takes("GEN-9");
     let [Some(old), Some(new)] = &set.states else { return Ok(Results::default()) };
     let running = [old, new].map(|state| state.running.hashes());
-    if !is_asked || old.hashes == new.hashes && running[0] == running[1] {
+    if !is_asked || old.redis.is_empty() || new.redis.is_empty() || old.hashes == new.hashes && running[0] == running[1] {
         return Ok(Results::default());
     }
-    let what = runs.what(version).of_a_path();
+    let what = runs.what(version).of_system(&new.name, &runs.configs[1]).of_a_path();
     let mut options = runs.options(version, &what, set);
     options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
     options.comparison.is_old_supplied = true;

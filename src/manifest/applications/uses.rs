@@ -25,7 +25,7 @@ const NEUTRAL: [&str; 12] =
 const CHOICES: [&str; 8] = ["driver", "store", "type", "backend", "connection", "adapter", "handler", "engine"];
 
 /// What a Redis is used for. It decides which findings matter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Use {

@@ -81,6 +81,14 @@ impl Candidate {
         Self::of(kind, path)
     }
 
+    /// One path, or the Compose files of one project.
+    pub(crate) fn of_paths(paths: &[PathBuf], options: &LoadOptions) -> Self {
+        match paths {
+            [path] => Self::named(path, options),
+            _ => Self::of_compose(paths.to_vec()),
+        }
+    }
+
     pub(super) fn of(kind: Kind, path: &Path) -> Self {
         Self { kind, paths: vec![path.to_owned()], with: Vec::new(), role: Role::Own, plan: None }
     }

@@ -2,7 +2,7 @@
 
 use super::{json, pointer};
 use crate::manifest::{ImageRef, ManifestSet, Object};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// An object with a pod template, or a pod.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +65,21 @@ impl<'s> Workload<'s> {
     #[must_use]
     pub fn lasts(&self) -> bool {
         !matches!(self.object.kind(), "Job" | "CronJob")
+    }
+
+    /// A Job of this name that runs its pods, as `kubectl create job --from` makes one of a CronJob. Its fields keep their places.
+    pub(crate) fn as_job(&self, name: &str) -> Object {
+        let (object, root) = (self.object, self.template.strip_suffix("/spec/template").unwrap_or_default());
+        let own = object.at(root).unwrap_or(&Value::Null);
+        let mut spec = if self.lasts() { json!({ "template": own["spec"]["template"] }) } else { own["spec"].clone() };
+        // The selector of a Job must match no pod of another.
+        for field in ["/selector", "/manualSelector"] {
+            pointer::remove(&mut spec, field);
+        }
+        let metadata = json!({ "name": name, "namespace": object.namespace(), "labels": json::labels(own) });
+        let places = object.places.iter().filter_map(|(at, place)| Some((at.strip_prefix(root)?.to_owned(), place.clone())));
+        let json = json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec });
+        Object { json, places: places.collect(), place: object.place.clone() }
     }
 
     /// Its containers in order, those that run first (`initContainers`) first; a side car among them is not `init`.

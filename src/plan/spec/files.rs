@@ -1,6 +1,6 @@
 //! Finds a system's feature files below a folder, and tells them from those of other Cucumber suites.
 
-use super::{SpecError, is_id, parse};
+use super::{STEP, SpecError, is_id, parse};
 use crate::manifest::{
     Place, decode,
     guard::{Guard, real},
@@ -22,7 +22,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee, even if it is broken.
+    /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee or defines a step, even if it is broken.
     pub(super) fn of(top: &Path) -> Result<Self, SpecError> {
         let mut listing = Self::walk(top);
         let mut tagged = Vec::new();
@@ -38,7 +38,7 @@ impl Listing {
         // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a misplaced id.
         let is_own = |file: &Path, tags: &IdTags| {
             let counted = if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
-            file.parent() == Some(top) || counted.iter().any(|family| families.contains(family))
+            file.parent() == Some(top) || tags.defines_steps || counted.iter().any(|family| families.contains(family))
         };
         // Without any guarantee, the error for the first file says what it lacks.
         let has_own = tagged.iter().any(|(file, tags)| is_own(file, tags));
@@ -127,6 +127,7 @@ struct IdTags {
     of_rules: BTreeSet<String>,
     /// The same, and also those in lower case.
     like_rules: BTreeSet<String>,
+    defines_steps: bool,
 }
 
 impl IdTags {
@@ -140,7 +141,7 @@ impl IdTags {
             }
             tickets.extend(feature.tags);
         }
-        let (mut tags, mut is_on_rule) = (Self::default(), true);
+        let (mut tags, mut is_on_rule) = (Self { defines_steps: has_definitions(&text), ..Self::default() }, true);
         for line in text.lines().rev().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             if !line.starts_with('@') {
                 is_on_rule = !["Feature", "Scenario", "Example"].iter().any(|keyword| line.starts_with(keyword));
@@ -157,6 +158,13 @@ impl IdTags {
         }
         tags
     }
+}
+
+pub(super) fn has_definitions(text: &str) -> bool {
+    text.lines()
+        .filter(|line| line.trim_start().starts_with('@'))
+        .flat_map(str::split_whitespace)
+        .any(|tag| tag.strip_prefix('@') == Some(STEP))
 }
 
 /// The text of a feature file, whichever editor saved it.
@@ -237,6 +245,13 @@ mod tests {
         let (_folder, top) = folder(&[("web/login.feature", FOREIGN.as_bytes()), ("web/disk.feature", content)]);
         let error = Document::read_all(&top).expect_err("it is broken").to_string();
         assert!(error.contains("web/disk.feature"), "{error}");
+    }
+
+    #[test]
+    fn a_subfolder_with_only_definitions_belongs_to_the_system() {
+        let user = "Feature: F\n  @SHOP-2\n  Rule: R\n    Scenario: s\n      Then a\n";
+        let (_folder, top) = folder(&[("b.feature", user.as_bytes()), ("steps/a.feature", b"Feature: S\n@step\nScenario: a\nThen b\n")]);
+        assert_eq!(Document::read_all(&top).expect("features")[1].guarantees[0].scenarios[0].steps[0].value, "b");
     }
 
     #[test]

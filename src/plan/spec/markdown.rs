@@ -66,7 +66,7 @@ impl Markdown {
     }
 
     /// A section and those that it is part of, the nearest first.
-    fn lineage(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
+    pub(crate) fn lineage(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
 
@@ -81,12 +81,12 @@ impl Markdown {
     }
 
     /// Whether this is the end of its path or a part of its first heading.
-    pub(super) fn has_title(&self, title: &str) -> bool {
+    pub(crate) fn has_title(&self, title: &str) -> bool {
         self.path.ends_with(title) || self.sections.first().is_some_and(|first| key(&first.heading).contains(&key(title)))
     }
 
     /// The sections that `Backup` or `Operations > Backup` can mean. Exact headings win over similar ones.
-    pub(super) fn find(&self, cited: &str) -> Vec<usize> {
+    pub(crate) fn find(&self, cited: &str) -> Vec<usize> {
         let named = |heading: &str| self.by_key.get(&key(heading)).cloned().unwrap_or_default();
         let (mut found, mut heading) = (named(cited), cited);
         if let Some((parent, own)) = cited.rsplit_once(" > ").filter(|_| found.is_empty()) {

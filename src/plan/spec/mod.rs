@@ -3,6 +3,8 @@
 mod citation;
 mod conditions;
 mod coverage;
+pub(crate) mod definitions;
+mod expansion;
 mod files;
 mod markdown;
 mod system;
@@ -15,6 +17,8 @@ use cucumber::{
     feature::Ext as _,
     gherkin::{self, GherkinEnv},
 };
+use definitions::{Definition, is_definition};
+pub(crate) use expansion::{Line, expand, role};
 pub(crate) use markdown::{Markdown, Section};
 use std::{
     path::{Path, PathBuf},
@@ -22,6 +26,11 @@ use std::{
 };
 pub use system::{System, SystemError};
 pub use tags::Tags;
+
+/// The tag of a scenario that defines a step.
+const STEP: &str = "step";
+/// The tag of a Rule that may have no scenario yet.
+const DRAFT: &str = "draft";
 
 /// One source text with promises: one `.feature` file.
 #[derive(Clone, Debug)]
@@ -54,7 +63,7 @@ pub struct Scenario {
     pub name: String,
     /// File and line.
     pub place: Place,
-    /// Background first.
+    /// Background first, and each use of a definition replaced by its steps. Only the stand-in for the scenarios of a draft has none.
     pub steps: Vec<gherkin::Step>,
     /// Tags of scenario, Rule and feature, without `@`.
     pub tags: Vec<String>,
@@ -103,27 +112,68 @@ pub enum SpecError {
     },
 }
 
+/// A feature file as it is written.
+struct Written {
+    file: Arc<PathBuf>,
+    feature: gherkin::Feature,
+}
+
+impl Written {
+    fn read(path: &Path) -> Result<Self, SpecError> {
+        let feature = parse(&files::read_text(path)?).map_err(|source| SpecError::Gherkin {
+            path: path.into(),
+            cause: Box::new(gherkin::ParseFileError::Parsing { path: path.into(), error: None, source }),
+        })?;
+        Ok(Self { file: Arc::new(path.to_path_buf()), feature })
+    }
+}
+
+fn place_in(file: &Arc<PathBuf>, at: gherkin::LineCol) -> Place {
+    Place { file: Arc::clone(file), line: at.line as u64, column: at.col as u64 }
+}
+
 impl Document {
     /// Reads one feature file.
     ///
     /// # Errors
     /// [`SpecError`] names file and line: not Gherkin, a scenario outside a Rule, a Rule without exactly one id, an id twice.
     pub fn read(path: &Path) -> Result<Self, SpecError> {
-        let written = parse(&files::read_text(path)?).map_err(|source| SpecError::Gherkin {
-            path: path.into(),
-            cause: Box::new(gherkin::ParseFileError::Parsing { path: path.into(), error: None, source }),
-        })?;
-        let file = Arc::new(path.to_path_buf());
-        let place = |at: gherkin::LineCol| Place { file: Arc::clone(&file), line: at.line as u64, column: at.col as u64 };
+        Ok(Self::read_together(&[path.to_owned()])?.remove(0))
+    }
+
+    /// Reads the files of one system. Each may use the definitions of all.
+    fn read_together(paths: &[PathBuf]) -> Result<Vec<Self>, SpecError> {
+        let files: Vec<Written> = paths.iter().map(|path| Written::read(path)).collect::<Result<_, _>>()?;
+        let own = files.iter().map(Definition::all_in).collect::<Result<Vec<_>, _>>()?.concat();
+        // A definition must also work if no scenario uses it yet.
+        for definition in &own {
+            expand([&definition.sample()], &definition.place.file, &own)?;
+        }
+        files.into_iter().map(|written| Self::of(written, &own)).collect()
+    }
+
+    fn of(Written { file, feature: written }: Written, own: &[Definition]) -> Result<Self, SpecError> {
+        let place = |at: gherkin::LineCol| place_in(&file, at);
+        // On a scenario that proves its Rule, `@step` is a tag like any other.
+        let is_misplaced = |(rule, scenario): &(&gherkin::Rule, &gherkin::Scenario)| {
+            let has_parameter = scenario.examples.is_empty() && scenario.name.contains('<');
+            is_definition(scenario) && (has_parameter || rule.tags.iter().any(|tag| tag == DRAFT))
+        };
+        let mut scenarios = written.rules.iter().flat_map(|rule| rule.scenarios.iter().map(move |scenario| (rule, scenario)));
+        if let Some((_, late)) = scenarios.find(is_misplaced) {
+            let problem = format!("the step `{}` is defined inside a Rule; move it above the first Rule of the file", late.name);
+            return Err(SpecError::Form { place: place(late.position), problem });
+        }
         if let Some(hollow) =
             written.rules.iter().flat_map(|rule| &rule.scenarios).chain(&written.scenarios).find(|outline| is_hollow(outline))
         {
             let problem = format!("the outline {:?} has no row of examples, so that it would never be tried", hollow.name);
             return Err(SpecError::Form { place: place(hollow.position), problem });
         }
-        let feature = written.expand_examples().map_err(|cause| SpecError::Outline { path: path.into(), cause: Box::new(cause) })?;
-        if let Some(stray) = feature.scenarios.first() {
-            let problem = format!("the scenario {:?} stands outside a Rule; put it under the guarantee that it proves", stray.name);
+        let feature = written.expand_examples().map_err(|cause| SpecError::Outline { path: file.to_path_buf(), cause: Box::new(cause) })?;
+        if let Some(stray) = feature.scenarios.iter().find(|scenario| !is_definition(scenario)) {
+            let remedy = "put it under the guarantee that it proves, or tag it @step if it defines a step";
+            let problem = format!("the scenario {:?} stands outside a Rule; {remedy}", stray.name);
             return Err(SpecError::Form { place: place(stray.position), problem });
         }
         let mut guarantees: Vec<Guarantee> = Vec::new();
@@ -137,8 +187,8 @@ impl Document {
                 let problem = format!("the id {id} is used twice");
                 return Err(SpecError::Form { place: place(rule.position), problem });
             }
-            if rule.scenarios.is_empty() {
-                let problem = format!("{id} has no scenario; add one that proves it");
+            if rule.scenarios.is_empty() && !rule.tags.iter().any(|tag| tag == DRAFT) {
+                let problem = format!("{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT}");
                 return Err(SpecError::Form { place: place(rule.position), problem });
             }
             let background: Vec<gherkin::Step> =
@@ -149,23 +199,23 @@ impl Document {
                     return Err(SpecError::Form { place: place(scenario.position), problem });
                 }
             }
-            let is_check = |step: &gherkin::Step| step.ty == gherkin::StepType::Then && step.value != "the rest is only recommended";
-            if let Some(vague) = rule.scenarios.iter().find(|scenario| !scenario.steps.iter().any(is_check)) {
-                let problem = format!("the scenario {:?} has no Then: whatever happens, it would pass", vague.name);
-                return Err(SpecError::Form { place: place(vague.position), problem });
+            let tags = [&feature.tags[..], &rule.tags].concat();
+            let mut scenarios = Vec::new();
+            for scenario in &rule.scenarios {
+                let mut steps = expand(&background, &file, own)?;
+                let own_steps = expand(&scenario.steps, &file, own)?;
+                if !own_steps.iter().any(|step| role(step) == gherkin::StepType::Then && step.value != "the rest is only recommended") {
+                    let problem =
+                        format!("the scenario {:?} has no Then that checks something: whatever happens, it would pass", scenario.name);
+                    return Err(SpecError::Form { place: place(scenario.position), problem });
+                }
+                steps.extend(own_steps);
+                let tags = [&tags[..], &scenario.tags].concat();
+                scenarios.push(Arc::new(Scenario { name: scenario.name.clone(), place: place(scenario.position), steps, tags }));
             }
-            let scenarios = rule
-                .scenarios
-                .iter()
-                .map(|scenario| {
-                    Arc::new(Scenario {
-                        name: scenario.name.clone(),
-                        place: place(scenario.position),
-                        steps: background.iter().chain(&scenario.steps).cloned().collect(),
-                        tags: [&feature.tags, &rule.tags, &scenario.tags].into_iter().flatten().cloned().collect(),
-                    })
-                })
-                .collect();
+            if scenarios.is_empty() {
+                scenarios.push(Arc::new(Scenario { name: "none yet".into(), place: place(rule.position), steps: Vec::new(), tags }));
+            }
             guarantees.push(Guarantee {
                 id: id.clone(),
                 promise: rule.name.clone(),
@@ -196,7 +246,14 @@ impl Document {
         if listing.files.is_empty() {
             return Err(SpecError::Empty(path.into()));
         }
-        Ok((listing.files.iter().map(|file| Self::read(file)).collect::<Result<_, _>>()?, Vec::from_iter(listing.remarks)))
+        Ok((Self::read_together(&listing.files)?, Vec::from_iter(listing.remarks)))
+    }
+
+    /// The line of the Rule with this id.
+    pub(crate) fn place_of(&self, id: &str) -> Result<Place, SpecError> {
+        let rules = Written::read(&self.path)?.feature.rules;
+        let rule = rules.iter().find(|rule| rule.tags.iter().any(|tag| tag == id));
+        Ok(place_in(&self.path, rule.map(|rule| rule.position).unwrap_or_default()))
     }
 }
 
@@ -251,6 +308,57 @@ mod tests {
         assert_eq!(names, ["s a", "s b"]);
         assert_eq!(document.guarantees[0].scenarios[1].steps[0].value, "it is b");
         assert_eq!(document.guarantees[0].reasoning, "why");
+    }
+
+    fn with_definitions(definitions: &str, steps: &str) -> Result<Document, SpecError> {
+        read(&format!("Feature: F\n{}\n@A-1\nRule: R\nScenario: s\n{steps}", definitions.replace("Scenario", "@step\nScenario")))
+    }
+
+    #[test]
+    fn a_use_becomes_plain_steps_that_know_their_lines_and_their_role() {
+        use gherkin::StepType::{Given, Then, When};
+        let definitions = "Scenario: a <x>\nWhen the Redis pod is killed\nThen b \"<x>\"\nScenario: b \"<y>\"\nThen it is <y>";
+        let document = with_definitions(definitions, "Given a 1\nWhen a 2\nThen a 3\nAnd plain").expect("a feature");
+        let scenario = &document.guarantees[0].scenarios[0];
+        let seen: Vec<_> = scenario.steps.iter().map(|step| (step.value.as_str(), step.ty, role(step))).collect();
+        let kill = |role| ("Redis is killed", When, role);
+        let uses = [kill(Given), ("it is 1", Then, Given), kill(When), ("it is 2", Then, When), kill(When), ("it is 3", Then, Then)];
+        assert_eq!(seen, [&uses[..], &[("plain", Then, Then)]].concat());
+        let lines = |index: usize| scenario.lines(&scenario.steps[index]).iter().map(|line| line.place.line).collect::<Vec<_>>();
+        assert_eq!([0, 3, 6].map(lines), [vec![12, 4], vec![13, 5, 8], vec![15]]);
+        assert_eq!((0..7).filter(|index| scenario.continues(*index)).collect::<Vec<_>>(), [1, 3, 5]);
+    }
+
+    #[rstest::rstest]
+    #[case::itself("Scenario: a\nThen a", "Then x", ":4:1: the step `a` calls itself;")]
+    #[case::through_another("Scenario: a\nThen b\nScenario: b\nThen a", "Then x", ":7:1: the step `a` calls itself through `b`")]
+    #[case::for_one_value("Scenario: a <x>\nThen <x> b", "Then a a", ":4:1: the step `a <x>` calls itself")]
+    #[case::twice("Scenario: a\nThen x\nScenario: a\nThen y", "Then x", ":6:1: the step `a` hides `a`")]
+    #[case::for_one_use("Scenario: a <x>\nThen x<x>\nScenario: <y> b\nThen y<y>", "Then a b", ":6:1: the step `<y> b` hides `a <x>`")]
+    #[case::empty("Scenario: a", "Then a", ":3:1: the step `a` is empty")]
+    #[case::no_words("Scenario: <a>\nThen x <a>", "Then a", ":3:1: the step `<a>` has no words")]
+    #[case::unknown_parameter("Scenario: a\nThen x\n| <b> |", "Then a", ":4:1: the step `a` has no parameter <b>")]
+    #[case::ignored_parameter("Scenario: a <b>\nThen x", "Then a 1", ":3:1: the step `a <b>` ignores")]
+    #[case::repeated_parameter("Scenario: a <b> <b>\nThen x<b>", "Then x", ":3:1: the step `a <b> <b>` has two")]
+    #[case::a_tag("@long Scenario: a\nThen x", "Then a", ":3:1: the step `a` has the tag @long")]
+    #[case::examples("Scenario Outline: a <b>\nThen x<b>\nExamples:\n| b |\n| 1 |", "Then x", ":3:1: the step `a <b>` has Examples")]
+    #[case::a_table("Scenario: a\nThen x", "Then a\n| b |", ":8:1: the step `a` takes no doc string")]
+    #[case::in_a_rule("", "Then a\n@step\nScenario: a <b>\nThen x<b>", ":8:1: the step `a <b>` is defined inside a Rule")]
+    #[case::checks_nothing("Scenario: a\nWhen x", "Then a", ":7:1: the scenario \"s\" has no Then")]
+    #[case::checks_only_its_setup("Scenario: a\nThen x", "Given a\nWhen a", ":7:1: the scenario \"s\" has no Then")]
+    fn a_wrong_definition_is_named_with_its_line(#[case] definitions: &str, #[case] steps: &str, #[case] expected: &str) {
+        let error = with_definitions(definitions, steps).expect_err("the form is wrong").to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+
+    #[rstest::rstest]
+    #[case::steps(12, "Then NEXT <x>\nAnd NEXT <x>")]
+    #[case::bytes(12, "Then NEXT <x><x><x><x><x><x><x><x>")]
+    #[case::levels(40, "Then NEXT <x>")]
+    fn an_expansion_is_bounded(#[case] levels: usize, #[case] steps: &str) {
+        let level = |number: usize| format!("Scenario: level{number} <x>\n{}\n", steps.replace("NEXT", &format!("level{}", number + 1)));
+        let error = with_definitions(&(0..levels).map(level).collect::<String>(), "Then x").expect_err("too much").to_string();
+        assert!(error.contains(":3:1: `level0 1` expands to more than"), "{error}");
     }
 
     #[rstest::rstest]

@@ -218,8 +218,8 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         let others = others.chain(details.workers.iter_mut().filter_map(|result| result.listens.reason_mut()));
         causes.chain(findings).chain(others).for_each(|text| *text = clean(text));
     }
-    for step in &mut result.steps {
-        step.text = clean(&step.text);
+    for text in result.steps.iter_mut().map(|step| &mut step.text).chain(result.step_lines.iter_mut().map(|line| &mut line.text)) {
+        *text = clean(text);
     }
     for event in result.history.iter_mut().flat_map(|history| &mut history.events) {
         event.what = clean(&event.what);

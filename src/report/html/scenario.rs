@@ -64,7 +64,9 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
     // The cause and the fix are in the list of problems.
     let mut seen = violation::rows(scenario);
     let has_own_failure = matches!(mark, Mark::Violated | Mark::NoVerdict);
-    seen.retain(|(name, _)| has_own_failure && matches!(*name, "document" | "expected" | "seen" | "step" | "because"));
+    seen.retain(|(name, _)| {
+        *name == "feature" || has_own_failure && matches!(*name, "document" | "expected" | "seen" | "step" | "because")
+    });
     html! {
         div.scenario {
             h4 {

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
-pub(crate) use subject::{Crash, FirstStart, OldManifests};
+pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};
 pub use subject::{Rendered, Subject, Variant};
 
 /// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.

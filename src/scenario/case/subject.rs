@@ -2,12 +2,13 @@
 
 use super::starts::Starts;
 use crate::{
+    base::redact::Redactor,
     config_file::Config,
     manifest::{
         BuildRepair, Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
         applications::{Applications, RunApplications, Workers},
         compose,
-        inventory::{Candidate, OnBuildError},
+        inventory::{Candidate, Kind, OnBuildError},
         neighbourhood,
         roles::ContainerId,
     },
@@ -32,7 +33,7 @@ pub(super) type Needed = Result<(Arc<ManifestSet>, Option<String>), Arc<Manifest
 /// A variant that a feature names, such as `emptydir`.
 #[derive(Clone, Debug)]
 pub enum Variant {
-    /// The tree has an overlay of that name.
+    /// The config file has a variant of that name, or the tree an overlay.
     Overlay(PathBuf, Rendered),
     /// The tree has none: the step makes it by a change of the set.
     Derived,
@@ -70,6 +71,17 @@ pub(crate) struct OldManifests {
     pub(crate) is_supplied: bool,
 }
 
+/// What a system has besides one path.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Parts {
+    /// Its Compose files in the order of `-f`, if it has several.
+    pub(crate) paths: Vec<PathBuf>,
+    /// Those of the config file, each as a system without features.
+    pub(crate) variants: BTreeMap<String, Arc<Subject>>,
+    /// It is such a variant.
+    pub(crate) is_variant: bool,
+}
+
 /// A system whose manifests are rendered at most once.
 #[derive(Debug)]
 pub struct Subject {
@@ -81,6 +93,7 @@ pub struct Subject {
     pub(crate) options: LoadOptions,
     /// Manifests that supply what the system's own do not contain, such as Secrets.
     with: Vec<PathBuf>,
+    pub(crate) parts: Parts,
     old: Option<OldManifests>,
     supplied: OnceCell<Rendered>,
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
@@ -110,8 +123,9 @@ impl Subject {
         config: Config,
         run_applications: Option<RunApplications>,
         options: LoadOptions,
+        parts: Parts,
     ) -> Arc<Self> {
-        Arc::new(Self { run_applications, ..Self::unrendered(system, with, old, config, options) })
+        Arc::new(Self { run_applications, parts, ..Self::unrendered(system, with, old, config, options) })
     }
 
     /// The same system with these sets in place of what its files hold.
@@ -124,6 +138,7 @@ impl Subject {
             releases: self.releases.clone(),
             untested: Some(untested),
             run_applications: self.run_applications.clone(),
+            parts: self.parts.clone(),
             remarks: BTreeSet::from_iter(self.remarks()).into(),
             ..Self::unrendered(self.system.clone(), self.with.clone(), old, self.config.clone(), self.options.clone())
         })
@@ -136,6 +151,7 @@ impl Subject {
             config,
             options,
             with,
+            parts: Parts::default(),
             old,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
@@ -314,8 +330,30 @@ impl Subject {
         usize::try_from(all).unwrap_or(usize::MAX).max(1)
     }
 
-    /// The overlay of that name, if the tree has one.
+    /// The paths of its manifests, as `verify` takes them.
+    pub(crate) fn paths(&self) -> &[PathBuf] {
+        if self.parts.paths.is_empty() { std::slice::from_ref(&self.system.manifests) } else { &self.parts.paths }
+    }
+
+    /// Makes the secrets among its Helm values known, and those of its variants, as far as they are rendered.
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+        self.options.charts.teach_secrets(redactor);
+        self.releases().into_iter().for_each(|releases| releases.teach_secrets(redactor));
+        self.parts.variants.values().for_each(|variant| variant.teach_secrets(redactor));
+    }
+
+    /// The variants of the config file, and the overlays of the tree.
+    pub(crate) fn variant_names(&self) -> Vec<String> {
+        let folders = self.system.tree.join("overlays").read_dir().into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
+        let overlays = folders.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        self.parts.variants.keys().cloned().chain(overlays).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// The variant of that name in the config file, or else the overlay, if the tree has one.
     pub async fn variant(&self, name: &str) -> Variant {
+        if let Some(variant) = self.parts.variants.get(name) {
+            return Variant::Overlay(variant.system.manifests.clone(), variant.manifests().await);
+        }
         let overlay = self.system.tree.join("overlays").join(name);
         if overlay.is_dir() {
             let rendered = async { self.supply(self.render_overlay(&overlay).await?).await }.await;
@@ -384,9 +422,17 @@ impl Subject {
         if let Some(known) = rendered.get(path) {
             return known.clone();
         }
-        let set = self.keep_releases(path, Box::pin(ManifestSet::load_with_releases(path, &self.options)).await);
+        let set = self.keep_releases(path, Box::pin(self.load(path)).await);
         rendered.insert(path.to_path_buf(), set.clone());
         set
+    }
+
+    async fn load(&self, path: &Path) -> Result<(ManifestSet, Releases), ManifestError> {
+        let options = &self.options;
+        if path == self.system.manifests && self.paths().len() > 1 {
+            return Candidate::of_paths(self.paths(), options).load(options).await.loaded;
+        }
+        ManifestSet::load_with_releases(path, options).await
     }
 
     /// Takes what the inventory has loaded for a path.
@@ -395,7 +441,14 @@ impl Subject {
     }
 
     fn keep_releases(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) -> Rendered {
-        let (set, releases) = loaded.map_err(Arc::new)?;
+        let has_other_forms = self.parts.is_variant || !self.parts.variants.is_empty();
+        let (set, releases) = match loaded {
+            // Values may turn off all that a chart has.
+            Err(ManifestError::Empty { .. }) if has_other_forms && Candidate::named(path, &self.options).kind == Kind::Chart => {
+                (ManifestSet::default(), Releases::default())
+            }
+            loaded => loaded.map_err(Arc::new)?,
+        };
         if path == self.system.manifests {
             self.releases.get_or_init(|| Arc::new(releases));
         }

@@ -4,6 +4,9 @@ use super::{Sample, query::Labels};
 use crate::plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
+const OWN_METRIC: &str =
+    "For any other metric write `When the metric \"NAME\" is 600` and `Then the alert \"NAME\" fires within 5 minutes`";
+
 /// Something with a threshold, in the words and the unit of features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
@@ -51,7 +54,9 @@ impl FromStr for Measure {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| format!("nothing measures {words:?}"))
+        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| {
+            format!("nothing measures {words:?}; the run simulates: {}. {OWN_METRIC}", Self::ALL.map(|(known, _)| known).join(", "))
+        })
     }
 }
 
@@ -68,7 +73,9 @@ impl FromStr for Trouble {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| format!("{words:?} is no trouble"))
+        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| {
+            format!("{words:?} is no trouble; the run simulates: {}. {OWN_METRIC}", Self::ALL.map(|(known, _)| known).join(", "))
+        })
     }
 }
 
@@ -102,7 +109,7 @@ const BYTES_PER_SECOND: f64 = 1024.0 * 1024.0 * 1024.0 / 60.0;
 
 /// What a series does from one scrape to the next.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Value {
+pub(crate) enum Value {
     Is(f64),
     /// By so much a second.
     Grows(f64),
@@ -112,8 +119,12 @@ use Value::{Grows, Is};
 /// Ten minutes of one state, then another.
 #[derive(Clone, Debug)]
 pub struct Course {
-    /// Each series, what it does first, and then; `None` where it is gone.
-    series: Vec<(Sample, Value, Option<Value>)>,
+    /// Each series, what it does first, and then; `None` where it does not exist.
+    series: Vec<(Sample, Option<Value>, Option<Value>)>,
+    /// How long it goes on after the change.
+    rest: Duration,
+    /// An alert that fires only before this time does not count.
+    pub(super) watched_from: Duration,
 }
 
 impl Course {
@@ -123,6 +134,22 @@ impl Course {
     pub const CHANGE: Duration = Duration::from_secs(600);
     /// How long it then goes on.
     pub const REST: Duration = Duration::from_secs(3600);
+
+    /// A course without series, to which steps add their own.
+    pub(crate) fn stated() -> Self {
+        Self { series: Vec::new(), rest: Self::REST, watched_from: Self::CHANGE }
+    }
+
+    /// Gives a series this value from the change on, or from the start.
+    pub(crate) fn state(&mut self, sample: Sample, value: Value, from_start: bool) {
+        let earlier = self.series.extract_if(.., |(series, ..)| *series == sample).next().and_then(|(_, before, _)| before);
+        self.series.push((sample, if from_start { Some(value) } else { earlier }, Some(value)));
+    }
+
+    /// The same course, which goes on for at least this long after the change.
+    pub(crate) fn lasting(self, rest: Duration) -> Self {
+        Self { rest: self.rest.max(rest), ..self }
+    }
 
     /// A measure that has this value from the beginning.
     pub(crate) fn constant(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
@@ -156,19 +183,19 @@ impl Course {
             after.shown(built_ins, pods).into_iter().map(|(series, value)| (series.to_string(), value)).collect();
         let with_then = |(series, value): (Sample, Value)| {
             let then = then.get(&series.to_string()).copied();
-            (series, value, then)
+            (series, Some(value), then)
         };
-        Self { series: before.shown(built_ins, pods).into_iter().map(with_then).collect() }
+        Self { series: before.shown(built_ins, pods).into_iter().map(with_then).collect(), rest: Self::REST, watched_from: Duration::ZERO }
     }
 
     /// The series that do not go on as they began.
     pub fn changed(&self) -> impl Iterator<Item = &Sample> {
-        self.series.iter().filter(|(_, before, after)| *after != Some(*before)).map(|(series, ..)| series)
+        self.series.iter().filter(|(_, before, after)| after != before).map(|(series, ..)| series)
     }
 
     /// The series that change and are not gone. One that is gone makes no comparison true.
-    pub(super) fn with_new_value(&self) -> impl Iterator<Item = &Sample> {
-        self.series.iter().filter(|(_, before, after)| after.is_some_and(|after| after != *before)).map(|(series, ..)| series)
+    pub(crate) fn with_new_value(&self) -> impl Iterator<Item = &Sample> {
+        self.series.iter().filter(|(_, before, after)| after.is_some() && after != before).map(|(series, ..)| series)
     }
 
     /// Whether this series falls to 0.
@@ -181,7 +208,7 @@ impl Course {
         for (_, before, after) in
             self.series.iter_mut().filter(|(series, ..)| built_ins.client_metrics().any(|client| client.hit_rate == series.name()))
         {
-            for Is(value) | Grows(value) in std::iter::once(before).chain(after) {
+            for Is(value) | Grows(value) in before.iter_mut().chain(after) {
                 *value *= 100.0;
             }
         }
@@ -196,13 +223,14 @@ impl Course {
     /// Each series with its values, one a step, as promtool reads them.
     pub(super) fn values(&self) -> impl Iterator<Item = (String, String)> {
         let steps = |time: Duration| time.as_secs() / Self::STEP.as_secs();
-        let (first, rest) = (steps(Self::CHANGE) - 1, steps(Self::REST));
+        let (first, rest) = (steps(Self::CHANGE) - 1, steps(self.rest));
         let step = Self::STEP.as_secs_f64();
         self.series.iter().map(move |(series, before, after)| {
             // Steps are counted in tens and hundreds: no number here is beyond what a float holds.
             let (start, slope) = match before {
-                Is(value) => (*value, 0.0),
-                Grows(rate) => (0.0, rate * step),
+                None => (0.0, 0.0),
+                Some(Is(value)) => (*value, 0.0),
+                Some(Grows(rate)) => (0.0, rate * step),
             };
             let grown = start + slope * f64::from(u32::try_from(first).unwrap_or(u32::MAX));
             let then = match after {
@@ -210,7 +238,8 @@ impl Course {
                 Some(Is(value)) => format!("{value}+0x{rest}"),
                 Some(Grows(rate)) => format!("{}+{}x{rest}", grown + rate * step, rate * step),
             };
-            (series.to_string(), format!("{start}+{slope}x{first} {then}"))
+            let begins = if before.is_some() { format!("{start}+{slope}x{first}") } else { format!("_x{}", first + 1) };
+            (series.to_string(), format!("{begins} {then}"))
         })
     }
 }
@@ -325,6 +354,16 @@ mod tests {
         assert_eq!(values(&course, "redis_up{pod=\"redis-1\"}").as_deref(), Some("1+0x39 0+0x240"));
         assert_eq!(values(&course, "redis_connected_clients{pod=\"redis-1\"}").as_deref(), Some("20+0x39 stale"));
         assert!(course.changed().all(|series| series.label("pod") == "redis-1"));
+    }
+
+    #[test]
+    fn a_stated_series_begins_at_the_change_unless_it_has_an_earlier_value() {
+        let (mut course, named) = (Course::stated().lasting(Duration::from_secs(7200)), |name: &str| Sample::made(name, &[]));
+        course.state(named("errors"), Is(5.0), true);
+        course.state(named("errors"), Grows(2.0), false);
+        course.state(named("jobs"), Is(600.0), false);
+        assert_eq!(values(&course, "errors{}").as_deref(), Some("5+0x39 35+30x480"));
+        assert_eq!(values(&course, "jobs{}").as_deref(), Some("_x40 600+0x480"));
     }
 
     #[test]

@@ -8,7 +8,9 @@ mod promtool;
 mod query;
 mod rules;
 mod silence;
+mod stated;
 
+pub(crate) use course::Value;
 pub use course::{Course, Measure, Trouble};
 pub use dashboard::{Dashboard, Panel};
 pub(crate) use monitor::scrapes_more_than;
@@ -18,3 +20,4 @@ pub use promtool::{Expected, Otherwise, Promtool, PromtoolError};
 pub use query::{Labels, Sample};
 pub use rules::Rule;
 pub(crate) use silence::{Blame, why_early, why_silent, wrong_labels};
+pub(crate) use stated::Inputs;

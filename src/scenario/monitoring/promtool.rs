@@ -70,8 +70,9 @@ impl Promtool {
     /// [`PromtoolError`] where it gave no result.
     pub async fn test(&self, rules: &[Rule], course: &Course, expected: Expected) -> Result<Result<(), Otherwise>, PromtoolError> {
         let (Expected::Silence(end) | Expected::Alarm(end)) = expected;
+        let watched = end.saturating_sub(course.watched_from).as_secs().max(1);
         let (end, step) = (format!("{}s", end.as_secs()), format!("{}s", Course::STEP.as_secs()));
-        let fired = format!("count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{end}]))");
+        let fired = format!("count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))");
         let (query, samples) = match expected {
             Expected::Silence(_) => (fired, json!([])),
             Expected::Alarm(_) => (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }])),

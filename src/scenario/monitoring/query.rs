@@ -75,13 +75,21 @@ impl Sample {
     fn of(line: &str) -> Option<Self> {
         let end = line.rfind('}').map(|at| at + 1).or_else(|| line.find(char::is_whitespace))?;
         let (series, rest) = line.split_at(end);
-        let [Selector { name, matchers, .. }] = Selector::of(series).ok()?.try_into().ok()?;
+        Some(Self { value: rest.split_whitespace().next()?.parse().ok()?, ..Self::named(series)? })
+    }
+
+    /// The series that a name and its labels mean: `jobs{queue="mail"}`. `None` for any other query.
+    pub(crate) fn named(series: &str) -> Option<Self> {
+        let [Selector { text, name, matchers }] = Selector::of(series).ok()?.try_into().ok()?;
+        if name.is_empty() || text.trim() != series.trim() {
+            return None;
+        }
         let mut labels = Labels::from([(NAME.to_owned(), name)]);
         for matcher in matchers {
             let Asks::Equal(value) = matcher.asks else { return None };
             labels.insert(matcher.label, value);
         }
-        Some(Self { labels, value: rest.split_whitespace().next()?.parse().ok()? })
+        Some(Self { labels, value: 0.0 })
     }
 
     /// A series that nobody scraped.
@@ -140,6 +148,19 @@ mod tests {
         assert_eq!(selectors.len(), 1);
         let samples = Sample::all(SCRAPE).expect("a scrape").into_iter().map(|sample| sample.at(&target));
         assert_eq!(samples.filter(|sample| selectors[0].finds(sample)).count() == 1, expected);
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::seeded(256))]
+
+        #[test]
+        fn a_series_is_a_name_with_labels_and_no_other_query(name in "m[a-z_:0-9]{0,9}_x", label in "[a-z]{1,5}", value in "[ -~]{0,9}") {
+            let text = format!("{name}{{{label}={value:?}}}");
+            proptest::prop_assert_eq!(Sample::named(&text).map(|series| series.to_string()), Some(text.clone()));
+            for other in [format!("{text} > 1"), format!("rate({text}[5m])"), format!("{name}{{{label}!='a'}}"), format!("{{{label}='a'}}")] {
+                proptest::prop_assert_eq!(Sample::named(&other), None);
+            }
+        }
     }
 
     #[test]

@@ -59,7 +59,7 @@ impl Rule {
     }
 
     /// Its `for`, as it is written and as a time.
-    pub(super) fn pending(&self) -> Option<(&str, Duration)> {
+    pub(crate) fn pending(&self) -> Option<(&str, Duration)> {
         const UNITS: [(&str, u64); 7] = [("ms", 0), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400), ("w", 604_800), ("y", 31_536_000)];
         let written = self.json["for"].as_str()?;
         let numbers = written.split(char::is_alphabetic).filter(|part| !part.is_empty());
@@ -69,6 +69,13 @@ impl Rule {
             seconds = seconds.saturating_add(number.parse::<u64>().ok()?.saturating_mul(*factor));
         }
         Some((written, Duration::from_secs(seconds)))
+    }
+
+    /// Whether its query can be true because a series is missing.
+    pub(super) fn reacts_to_absence(&self) -> bool {
+        self.json["expr"]
+            .as_str()
+            .is_some_and(|query| ["absent", "unless", "vector"].iter().any(|word| query.to_lowercase().contains(word)))
     }
 
     /// A copy in which an alert has this name. A recording rule keeps its own.

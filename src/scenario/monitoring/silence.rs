@@ -33,7 +33,7 @@ pub(crate) fn wrong_labels<'s>(owner: &str, place: &Place, selector: &Selector, 
 }
 
 /// The alert and the recording rules that it reads, directly or not.
-fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r Rule> {
+pub(super) fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r Rule> {
     let mut all = vec![alert];
     loop {
         let is_read = |rule: &Rule| all.iter().flat_map(|reader| &reader.selectors).any(|selector| selector.name() == rule.name);

@@ -2,13 +2,14 @@
 
 use super::side_checks::Depth;
 use crate::{
+    plan::spec::role,
     scenario::case::{Case, DEPLOYS, METRICS},
     verdicts::{Outcome, ScenarioResult, step_and_message, without_names},
 };
 use cucumber::gherkin::{Step, StepType};
 
 /// The steps that all guarantees start from.
-const BASE: [&str; 4] = ["Redis runs", "Redis runs from the manifests", "the manifests", "the manifests are applied"];
+const BASE: [&str; 3] = ["Redis runs", "the manifests", "the manifests are applied"];
 
 /// Whether the step only reads or deploys the manifests as they are.
 pub(super) fn is_base(step: &Step) -> bool {
@@ -31,7 +32,7 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
         if case.subject.starts.repaired_faults().iter().any(|fault| result.causes().any(|cause| cause.has_cause_of(fault))) {
             return true;
         }
-        let precondition = last_step(case, result).filter(|step| step.ty == StepType::Given);
+        let precondition = last_step(case, result).filter(|step| role(step) == StepType::Given);
         // A variant that fails for one guarantee alone is what that guarantee is about.
         precondition.is_some_and(|step| !step.value.starts_with("Redis runs "))
             || failed().filter(|(_, (_, other))| other.ends_like(result)).any(|(_, (other, its))| {
@@ -83,8 +84,8 @@ fn follows_from(base: &ScenarioResult, case: &Case, result: &ScenarioResult) -> 
 }
 
 /// The step at which the scenario ended.
-fn last_step<'c>(case: &'c Case, result: &ScenarioResult) -> Option<&'c Step> {
-    case.scenario.steps.get(result.steps.len().checked_sub(1)?)
+pub(super) fn last_step<'c>(case: &'c Case, result: &ScenarioResult) -> Option<&'c Step> {
+    case.scenario.steps.get(result.last_step?)
 }
 
 #[cfg(test)]
@@ -102,6 +103,7 @@ mod tests {
         let scenario = Arc::new(Scenario { steps: vec![step], ..case.scenario.as_ref().clone() });
         let mut result = ScenarioResult::sample(&case.guarantee, Outcome::Failed { step: text.into(), message: message.into() });
         result.steps.push(StepResult { text: text.into(), took: Duration::ZERO });
+        result.last_step = Some(0);
         (Case { scenario, ..case }, result)
     }
 
@@ -138,7 +140,7 @@ mod tests {
             ("", StepType::Given, "Redis runs from the variant", "no certificate", false),
             ("", StepType::Given, "a tenant is registered", "refused", true),
             ("", StepType::Given, "one Redis is master and 2 follow it", "not in sync", true),
-            ("", StepType::When, BASE[3], "no such file", true),
+            ("", StepType::When, BASE[2], "no such file", true),
             ("", StepType::When, "a tenant is registered", "refused", false),
             ("", StepType::Then, "every write is there", "lost", false),
             ("", StepType::Then, "every write is there", "lost", false),

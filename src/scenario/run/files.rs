@@ -1,6 +1,8 @@
 //! Judges what the files decide, although Redis did not start.
 
+use super::record;
 use crate::{
+    plan::spec::role,
     rules,
     scenario::{
         case::Case,
@@ -21,11 +23,14 @@ pub(super) async fn judge(case: &Case, steps: &Collection<World>, world: &mut Wo
     if !world.has_only_files() || case.mutant.is_some() {
         return ended;
     }
-    let mut begun = begun.clone();
+    let (mut begun, failed_start) = (begun.clone(), world.step);
     world.read_only_files(true);
     let violation = first_violation(case, steps, world, &mut begun).await;
     world.read_only_files(false);
-    let Some((text, violation)) = violation else { return ended };
+    let Some((text, violation)) = violation else {
+        world.step = failed_start;
+        return ended;
+    };
     // This may be the only scenario that saw the start fail.
     let mut errors = start.findings().to_vec();
     if errors.is_empty() {
@@ -45,12 +50,11 @@ async fn first_violation(
     begun: &mut Vec<StepResult>,
 ) -> Option<(String, Failure)> {
     // Any other step may change what the checks after it are about.
-    for step in case.scenario.steps.iter().skip(begun.len()).take_while(|step| step.ty == StepType::Then) {
+    for (index, step) in case.scenario.steps.iter().enumerate().skip(world.step + 1).take_while(|(_, step)| role(step) == StepType::Then) {
         let (function, _, location, context) = steps.find(step).ok().flatten()?;
-        let (text, fix) =
-            (format!("{} {}", step.keyword.trim(), step.value), location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default());
-        world.evidence().redactor().learn_from_output(text.as_bytes());
-        begun.push(StepResult { text: text.clone(), took: Duration::ZERO });
+        let (text, fix) = (case.scenario.written(step), location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default());
+        record(begun, &case.scenario, index, Duration::ZERO);
+        world.step = index;
         if AssertUnwindSafe(function(world, context)).catch_unwind().await.is_ok() {
             continue;
         }

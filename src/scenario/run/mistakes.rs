@@ -1,11 +1,15 @@
 //! Tries the general mistakes on a system: first whether Redis starts with each and takes it, then every scenario under it.
 
-use super::{NOTHING_TO_CHANGE, side_checks::Depth};
+use super::{
+    NOTHING_TO_CHANGE,
+    blocking::{is_base, last_step},
+    side_checks::Depth,
+};
 use crate::{
     manifest::{ManifestSet, Roles},
     plan::{
         mutants::{change::Settings, mistakes::Mistake},
-        spec::Scenario,
+        spec::{Scenario, role},
     },
     scenario::case::Case,
     survival::run::peers,
@@ -124,7 +128,7 @@ impl Challenge<'_> {
         let step = |keyword: &str, ty, text| Step::builder().keyword(keyword.into()).ty(ty).value(text).build();
         let mut steps = vec![step("Given", StepType::Given, "Redis runs".to_owned())];
         for (name, value) in settings {
-            steps.push(step("Then", StepType::Then, format!("Redis answers CONFIG GET \"{name}\" with \"{value}\"")));
+            steps.push(step("Then", StepType::Then, format!("the setting \"{name}\" of each master is \"{value}\"")));
         }
         let like = &self.cases[0];
         let scenario = Arc::new(Scenario { name: name.into(), place: like.scenario.place.clone(), steps, tags: Vec::new() });
@@ -235,8 +239,7 @@ fn fate_of_start(comparisons: &[Comparison], seen: &[Start]) -> Option<MistakeFa
 fn reaction(case: &Case, result: &ScenarioResult) -> Reaction {
     let (step, message) = step_and_message(&result.outcome);
     let reason = result.cause.as_ref().map_or(message, |cause| &cause.text).lines().next().unwrap_or_default().to_owned();
-    let last_step = result.steps.len().checked_sub(1).and_then(|index| case.scenario.steps.get(index));
-    let is_precondition = last_step.is_some_and(|step| step.ty == StepType::Given || super::blocking::is_base(step));
+    let is_precondition = last_step(case, result).is_some_and(|step| role(step) == StepType::Given || is_base(step));
     match &result.outcome {
         Outcome::Passed => Reaction::Holds,
         Outcome::Failed { .. } if is_precondition || result.is_blocked() => Reaction::Blocked { reason },
@@ -278,12 +281,9 @@ fn fate(candidate: Candidate, guarantees: &[Challenged], roles: &Roles) -> Mista
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::mutants::mistakes::MISTAKES,
-        verdicts::{StepResult, mistakes::Proof},
-    };
+    use crate::{plan::mutants::mistakes::MISTAKES, verdicts::mistakes::Proof};
     use rstest::rstest;
-    use std::{cell::RefCell, time::Duration};
+    use std::cell::RefCell;
 
     const REDIS: &str =
         "{apiVersion: v1, kind: Pod, metadata: {name: kv, labels: {app: kv}}, spec: {containers: [{name: kv, image: 'redis:7'}]}}";
@@ -312,7 +312,7 @@ mod tests {
                 return ScenarioResult::sample(who, Outcome::Passed);
             };
             let mut result = ScenarioResult::sample(who, Outcome::Failed { step: String::new(), message: "no".into() });
-            result.steps = vec![StepResult { text: String::new(), took: Duration::ZERO }; *step];
+            result.last_step = Some(step - 1);
             result
         };
         let challenge = Challenge { set: &set, cases: &cases, passing: cases.iter().collect(), mistakes: &mistakes, is_target_in_use };

@@ -3,7 +3,9 @@
 //! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a scenario (`docs/decisions/0003-own-executor.md`).
 
 mod answer;
+mod binding;
 mod blocking;
+mod dry_run;
 mod files;
 mod keeping;
 mod mistakes;
@@ -15,18 +17,21 @@ mod trial;
 pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
 use crate::{
     base::wait::{Waiting, pause, watched},
+    plan::spec::{Scenario, role},
     report::{
         Event,
         evidence::{self, Store},
     },
     scenario::{
         case::order,
-        steps::{Circumstance, Failure, Step, World, fix_of_step, nearest, within_scenario},
+        steps::{Circumstance, Failure, Step, World, fix_of_step, within_scenario},
     },
     survival::traffic::Progress,
-    verdicts::{Outcome, ScenarioResult, StepResult, finding::Finding},
+    verdicts::{Cause, Outcome, ScenarioResult, StepResult, finding::Finding},
 };
-use cucumber::{World as _, gherkin::StepType, step::Collection};
+pub(crate) use binding::hiding_definitions;
+use cucumber::{gherkin::StepType, step::Collection};
+pub(crate) use dry_run::dry_run;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
 pub(crate) use mistakes::Challenge;
@@ -169,6 +174,8 @@ impl Runner {
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let ended = within_scenario(self.steps(index, case, steps, &mut world)).await;
         let (mut outcome, begun, mut failure) = within_scenario(files::judge(case, steps, &mut world, ended)).await;
+        let last_step = (!begun.is_empty()).then_some(world.step);
+        let failed_step = last_step.filter(|_| failure.is_some()).map(|index| &case.scenario.steps[index]);
         let mut tick = Tick::default();
         if outcome == Outcome::Passed {
             match self.tick(index, case, &mut world).await {
@@ -205,8 +212,9 @@ impl Runner {
         };
         let advice = failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
         let mut result = self.result(case, outcome, began);
-        (result.steps, result.retried) = (begun, attempt.stalled.clone());
+        (result.steps, result.last_step, result.retried) = (begun, last_step, attempt.stalled.clone());
         if let Some(failure) = failure {
+            result.step_lines = failed_step.map(|step| case.scenario.lines(step)).unwrap_or_default();
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
             result.findings = failure.findings().iter().map(|finding| Finding { events: Vec::new(), ..finding.clone() }).collect();
@@ -259,34 +267,38 @@ impl Runner {
         steps: &Collection<World>,
         world: &mut World,
     ) -> (Outcome, Vec<StepResult>, Option<Failure>) {
-        let (mut functions, mut begun) = (Vec::new(), Vec::new());
-        for step in &case.scenario.steps {
-            let text = format!("{} {}", step.keyword.trim(), step.value);
-            let message = match steps.find(step) {
-                Ok(Some((function, _, location, context))) => {
-                    let fix = location.map(|location| fix_of_step(location, &context.matches)).unwrap_or_default();
-                    functions.push((step, text, *function, context, fix));
-                    continue;
-                }
-                Ok(None) => format!(
-                    "this step is undefined; did you mean `{}`? `redis-conformance steps` lists all steps",
-                    nearest(step, case.subject.config.built_ins)
-                ),
-                Err(ambiguous) => format!("this step is ambiguous: {ambiguous}"),
-            };
-            return (Outcome::Broken { step: text, message }, begun, None);
+        let (scenario, mut begun) = (&*case.scenario, Vec::new());
+        if scenario.steps.is_empty() {
+            let text =
+                format!("the Rule at {}:{} is a draft; add a scenario that proves it", scenario.place.file.display(), scenario.place.line);
+            // As a cause, it is not taken for that of another draft.
+            let failure = Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() });
+            return (failure.clone().at(String::new()), begun, Some(failure));
         }
-        for (step, text, function, context, fix) in functions {
-            if step.keyword.trim() == "When" && !self.calm.is_zero() {
-                tokio::select! {
-                    () = pause(self.calm) => {}
-                    never = self.follow(index, world.clients()) => match never {},
+        for line in scenario.steps.iter().flat_map(|step| scenario.lines(step)) {
+            self.store.redactor().learn_from_output(line.step().as_bytes());
+        }
+        let functions = match binding::bind(case, steps) {
+            Ok(functions) => functions,
+            Err(unbound) => return (unbound, begun, None),
+        };
+        for (number, (step, (function, _, location, context))) in scenario.steps.iter().zip(functions).enumerate() {
+            let (text, fix) =
+                (scenario.written(step), location.map(|location| fix_of_step(location, &context.matches)).unwrap_or_default());
+            if !scenario.continues(number) {
+                if text.starts_with("When ") && !self.calm.is_zero() {
+                    tokio::select! {
+                        () = pause(self.calm) => {}
+                        never = self.follow(index, world.clients()) => match never {},
+                    }
                 }
+                self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
+                world.evidence().timeline("step", serde_json::json!({ "text": text }));
             }
-            self.store.redactor().learn_from_output(text.as_bytes());
-            self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
-            world.evidence().timeline("step", serde_json::json!({ "text": text }));
-            world.step = begun.len();
+            if let [_, .., inner] = &scenario.lines(step)[..] {
+                world.evidence().timeline("inner-step", serde_json::json!({ "text": inner.step() }));
+            }
+            world.step = number;
             let (start, clients) = (Instant::now(), world.clients());
             let ended = tokio::select! {
                 ended = AssertUnwindSafe(watched(self.waits_of(index), function(world, context))).catch_unwind() => ended,
@@ -295,7 +307,7 @@ impl Runner {
                 }
                 never = self.follow(index, clients) => match never {},
             };
-            begun.push(StepResult { text: text.clone(), took: start.elapsed() });
+            record(&mut begun, scenario, number, start.elapsed());
             if let Err(panic) = ended {
                 let failure = world
                     .explained(Failure::take().unwrap_or_else(|| Failure::broken(panic_message(panic.as_ref()))))
@@ -304,7 +316,7 @@ impl Runner {
                 match warned {
                     Err(failure) => return (failure.clone().at(text), begun, Some(failure)),
                     // The remaining steps need what this one was to set up.
-                    Ok(()) if step.ty != StepType::Then => break,
+                    Ok(()) if role(step) != StepType::Then => break,
                     Ok(()) => {}
                 }
             }
@@ -334,6 +346,8 @@ impl Runner {
             gap: None,
             qualifiers: Vec::new(),
             steps: Vec::new(),
+            last_step: None,
+            step_lines: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),
             manifests: Vec::new(),
@@ -375,6 +389,14 @@ impl Runner {
 
     fn emit(&self, event: Event) {
         emit(&self.events, event);
+    }
+}
+
+/// Adds the step with this index to those that were begun. The steps of a definition count as its use.
+fn record(begun: &mut Vec<StepResult>, scenario: &Scenario, index: usize, took: Duration) {
+    match begun.last_mut().filter(|_| scenario.continues(index)) {
+        Some(written) => written.took += took,
+        None => begun.push(StepResult { text: scenario.written(&scenario.steps[index]), took }),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds the guarantees of which only side checks could run. They are not tested, whatever those checks say.
 
 use crate::{
+    plan::spec::role,
     scenario::case::{Case, METRICS, VARIANT},
     targets::Capability,
     verdicts::{Outcome, ScenarioResult, finding::Gap},
@@ -24,7 +25,7 @@ pub(super) enum Depth {
 
 impl Depth {
     pub(super) fn of(case: &Case) -> Self {
-        let depths = case.scenario.steps.iter().map(|step| match step.ty {
+        let depths = case.scenario.steps.iter().map(|step| match role(step) {
             StepType::When => Self::Acts,
             StepType::Given if step.value.starts_with("Redis runs") => Self::Runs,
             StepType::Given | StepType::Then => Self::Reads,

@@ -32,7 +32,7 @@ impl Trial {
         for mutant in built_ins.mutants().filter(|mutant| selected(mutant)) {
             for subject in subjects {
                 let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
-                    guarantee == mutant.guarantee && scenario.steps.iter().any(|step| step.value.contains(mutant.killer.step))
+                    guarantee == mutant.guarantee && scenario.steps.iter().any(|step| scenario.written(step).contains(mutant.killer.step))
                 });
                 if baseline.is_empty() {
                     continue;

@@ -4,10 +4,11 @@ mod charts;
 mod choice;
 pub(crate) mod home;
 mod subjects;
+mod systems;
 
 use crate::{
     base::trust::Trust,
-    config_file::Config,
+    config_file::{Config, not_one_project},
     manifest,
     manifest::{LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
     scenario::{case::OldManifests, problem::Problem},
@@ -22,7 +23,10 @@ pub(crate) use subjects::{Subjects, problem_of};
 pub(crate) struct Selection {
     /// Systems and paths.
     pub(crate) names: Vec<String>,
-    pub(crate) manifests: Option<PathBuf>,
+    /// They replace those of the system. Only Compose has several.
+    pub(crate) manifests: Vec<PathBuf>,
+    /// The names come from the config file, so the path of a system is read as that system reads it.
+    pub(crate) is_configured: bool,
     pub(crate) with: Vec<PathBuf>,
     pub(crate) guarantees: Vec<String>,
     pub(crate) values: Vec<PathBuf>,
@@ -66,7 +70,7 @@ impl Selection {
     pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
         let options = &self.load_options(config);
         let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) =
-            self.manifests().partition(|path| self.manifests.is_none() && path.join(".git").exists());
+            self.manifests().partition(|path| self.manifests.is_empty() && path.join(".git").exists());
         // Of a repository only its deployments, and what marks its root.
         let of_roots = roots.iter().flat_map(|root| {
             let candidates = inventory::in_repository(root, options).unwrap_or_default();
@@ -85,7 +89,7 @@ impl Selection {
             files.extend((!files.is_empty()).then(|| folder.join(".env")));
             files.into_iter().chain([folder.join("template/k8s")])
         });
-        let beside = beside.chain(self.manifests.as_deref().and_then(crate::scenario::monitoring::Dashboard::file_near));
+        let beside = beside.chain(self.manifests_given().and_then(crate::scenario::monitoring::Dashboard::file_near));
         // Releases name charts and values elsewhere in the tree.
         let elsewhere = paths.iter().flat_map(|path| {
             let home = manifest::normal(&manifest::home(path));
@@ -112,7 +116,7 @@ impl Selection {
     pub(crate) fn with_paths(&self, map: impl Fn(&Path) -> PathBuf) -> Self {
         Self {
             names: self.names.iter().map(|name| map(Path::new(name)).display().to_string()).collect(),
-            manifests: self.manifests.as_deref().map(&map),
+            manifests: self.manifests.iter().map(|path| map(path)).collect(),
             with: self.with.iter().map(|path| map(path)).collect(),
             values: self.values.iter().map(|path| map(path)).collect(),
             ..self.clone()
@@ -136,11 +140,11 @@ impl Selection {
 
     /// The same for the events of a path, without a system's manifests and guarantees.
     pub(crate) fn of_a_path(&self) -> Self {
-        Self { manifests: None, guarantees: Vec::new(), ..self.clone() }
+        Self { manifests: Vec::new(), guarantees: Vec::new(), ..self.clone() }
     }
 
     pub(crate) fn manifests_given(&self) -> Option<&Path> {
-        self.manifests.as_deref()
+        self.manifests.last().map(PathBuf::as_path)
     }
 
     /// The files of `--with` and `--values`, which may belong to any set.
@@ -166,7 +170,7 @@ impl Selection {
 
     /// Whether manifests come by standard input.
     pub(crate) fn reads_standard_input(&self) -> bool {
-        self.names.iter().any(|name| name == STANDARD_INPUT) || self.manifests.as_deref() == Some(Path::new(STANDARD_INPUT))
+        self.names.iter().any(|name| name == STANDARD_INPUT) || self.manifests_given() == Some(Path::new(STANDARD_INPUT))
     }
 
     /// Whether a guarantee was asked for.
@@ -230,7 +234,7 @@ impl Selection {
         if let Some(missing) = self.with.iter().find(|path| !path.exists()) {
             return Err(Problem::usage(format!("--with: {} does not exist", missing.display())));
         }
-        if let Some(manifests) = &self.manifests {
+        for manifests in &self.manifests {
             let [name] = names.as_slice() else {
                 let example = config.built_ins.names().next().unwrap_or("SYSTEM");
                 return Err(Problem::usage(format!("--manifests needs exactly one system, such as `verify {example} --manifests DIR`")));
@@ -241,6 +245,9 @@ impl Selection {
             if is_missing(manifests) && !self.is_chart(&manifests.to_string_lossy()) {
                 return Err(Problem::usage(format!("--manifests: {} does not exist", manifests.display())));
             }
+        }
+        if let Some(problem) = not_one_project(&self.manifests, "--with") {
+            return Err(Problem::usage(format!("--manifests: {problem}")));
         }
         if let Some(missing) = self.values.iter().find(|path| is_missing(path)) {
             return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));

@@ -13,7 +13,10 @@ use crate::{
         inventory::{Candidate, Deployment, Inventory, OnBuildError},
     },
     plan::spec::{Document, System, SystemError},
-    scenario::{case::Subject, problem::Problem},
+    scenario::{
+        case::{Parts, Subject},
+        problem::Problem,
+    },
 };
 use std::{
     collections::BTreeMap,
@@ -47,21 +50,39 @@ impl Selection {
             |(system, _): &Chosen| config.systems.own.contains_key(&system.name) || config.built_ins.find(&system.name).is_some();
         let (named, of_paths): (Vec<Chosen>, Vec<Chosen>) = self.systems(config, spare)?.into_iter().partition(is_named);
         let mut subjects = Subjects { all: named.into_iter().map(|system| self.subject(system, config)).collect(), ..Subjects::default() };
-        let options = &self.load_options(config);
         for subject in subjects.all.iter().filter(|_| self.on_build_error == OnBuildError::RepairCopy) {
-            let path = &subject.system.manifests;
-            subject
-                .take(path, Candidate::named(path, options).load(options).await.repaired(self.on_build_error, options).await.loaded)
-                .await;
+            let options = &subject.options;
+            let loaded =
+                Candidate::of_paths(subject.paths(), options).load(options).await.repaired(self.on_build_error, options).await.loaded;
+            subject.take(&subject.system.manifests, loaded).await;
             subject.starts.allow_repairs();
         }
-        let paths: Vec<PathBuf> = of_paths.iter().map(|(system, _)| system.manifests.clone()).collect();
-        let inventory = Inventory::load(&paths, self.on_build_error, options).await.map_err(problem_of)?;
+        let documents = of_paths.first().map(|(system, _)| system.documents.clone()).unwrap_or_default();
+        let mut paths = Vec::new();
+        for (System { manifests: path, .. }, _) in of_paths {
+            match self.system_at(&path, config) {
+                Some(system) => system.of_a_path().add_deployments(&system.manifests, &documents, config, &mut subjects).await?,
+                None => paths.push(path),
+            }
+        }
+        self.add_deployments(&paths, &documents, config, &mut subjects).await?;
+        Ok(subjects)
+    }
+
+    async fn add_deployments(
+        &self,
+        paths: &[PathBuf],
+        documents: &[Document],
+        config: &Config,
+        subjects: &mut Subjects,
+    ) -> Result<(), Problem> {
+        let options = &self.load_options(config);
+        let inventory = Inventory::load(paths, self.on_build_error, options).await.map_err(problem_of)?;
         if let ([first, second, ..], Some(_)) = (inventory.deployments.as_slice(), &self.old) {
             return Err(Problem::usage(format!("--from needs exactly one path to upgrade to, such as {} or {}", first.name, second.name)));
         }
         for Deployment { name, candidate, loaded, same, .. } in inventory.deployments {
-            let documents = of_paths.first().map(|(system, _)| system.documents.clone()).unwrap_or_default();
+            let documents = documents.to_vec();
             let system = System { tree: name.clone().into(), manifests: candidate.path().to_owned(), name: name.clone(), documents };
             let subject = self.subject((system, Vec::new()), config);
             if let Some(old) = &self.old
@@ -74,7 +95,9 @@ impl Selection {
             subjects.all.push(subject);
             subjects.same.insert(name, same);
         }
-        Ok(Subjects { remarks: inventory.remarks, without_redis: inventory.without_redis, ..subjects })
+        subjects.remarks.extend(inventory.remarks);
+        subjects.without_redis.extend(inventory.without_redis);
+        Ok(())
     }
 
     /// The subject of one system, or of one path as it stands.
@@ -83,16 +106,29 @@ impl Selection {
     }
 
     fn subject(&self, (system, remarks): Chosen, config: &Config) -> Arc<Subject> {
-        let subject = Subject::configured(
+        let variants = self.variants(&system.name, config).map(|(name, variant)| {
+            let manifests = variant.manifests_given().unwrap_or(&system.manifests).to_owned();
+            let system = System { name: system.name.clone(), documents: Vec::new(), tree: manifests.clone(), manifests };
+            (name.clone(), variant.configured(system, config, Parts { is_variant: true, ..Parts::default() }))
+        });
+        let parts = Parts { variants: variants.collect(), ..Parts::default() };
+        let subject = self.of_system(&system.name, config).configured(system, config, parts);
+        remarks.into_iter().for_each(|remark| subject.remark(remark));
+        subject
+    }
+
+    fn configured(&self, system: System, config: &Config, parts: Parts) -> Arc<Subject> {
+        // Of one path, a built-in system may apply only a part.
+        let parts = Parts { paths: if self.manifests.len() > 1 { self.manifests.clone() } else { Vec::new() }, ..parts };
+        Subject::configured(
             system,
             self.with.clone(),
             self.old.clone(),
             config.clone(),
             self.run_applications(),
             self.load_options(config),
-        );
-        remarks.into_iter().for_each(|remark| subject.remark(remark));
-        subject
+            parts,
+        )
     }
 
     /// The systems with their documents; `spare` holds what comes with the program where the current folder is no checkout.
@@ -123,7 +159,7 @@ impl Selection {
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<Chosen, Problem> {
         let is_built_in = config.built_ins.find(name).is_some();
         if let Some(paths) = config.systems.own.get(name) {
-            let manifests = self.manifests.clone().unwrap_or_else(|| paths.manifests.clone());
+            let manifests = self.manifests_given().unwrap_or(&paths.manifests).to_owned();
             let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features).map_err(anyhow::Error::from)?;
             remarks.extend(is_built_in.then(|| {
                 format!(
@@ -132,7 +168,7 @@ impl Selection {
             }));
             return Ok((System { name: name.into(), documents, tree: manifests.clone(), manifests }, remarks));
         }
-        let system = System::among(config.built_ins, name, home, self.manifests.as_deref()).map_err(|error| match error {
+        let system = System::among(config.built_ins, name, home, self.manifests_given()).map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
             other => Problem::from(anyhow::Error::from(other)),
         })?;
@@ -148,7 +184,7 @@ impl Selection {
             remarks.push(format!("{} was not read: {name} has built-in guarantees; {remedy}", features.display()));
         }
         for folder in [format!("k8s/{name}"), format!("./{name}")] {
-            if self.manifests.is_none() && Path::new(&folder).is_dir() {
+            if self.manifests.is_empty() && Path::new(&folder).is_dir() {
                 remarks.push(format!(
                     "{folder} was not tested: {name} has built-in example manifests; to test yours, add --manifests {folder}"
                 ));

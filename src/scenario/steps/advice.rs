@@ -84,9 +84,9 @@ mod tests {
     use crate::{
         manifest::{ManifestSet, Roles},
         plan::spec::Document,
-        scenario::steps::{phrase::phrases, stage::workload::Redis},
+        scenario::steps::{phrase::phrases, stage::workload::Redis, words::Check},
     };
-    use cucumber::{World as _, gherkin::StepType};
+    use cucumber::gherkin::StepType;
     use std::path::Path;
 
     /// These cannot fail, test the document or the cluster and not the manifests, or leave the change to the rules.
@@ -94,7 +94,7 @@ mod tests {
         "the rest is only recommended",
         "refutes the document",
         "does not start",
-        "it is told how much more",
+        "the report shows how many",
         "acknowledged writes are lost",
         "there is no finding",
         "as far as the manifests promise",
@@ -150,6 +150,10 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
         let scenarios = features.iter().flat_map(|feature| &feature.guarantees).flat_map(|guarantee| &guarantee.scenarios);
         let (collection, mut steps) = (World::collection(), scenarios.flat_map(|scenario| &scenario.steps).collect::<Vec<_>>());
         steps.retain(|step| {
+            // The general check makes its change from its parameters.
+            if Check::of_step(&step.value).is_some() {
+                return false;
+            }
             let (_, _, location, context) = collection.find(step).expect("one function").expect("a function");
             let changes = fix_of_step(location.expect("a location"), &context.matches);
             let needs_change = step.ty == StepType::Then && !WITHOUT_FIX.iter().any(|words| step.value.contains(words));

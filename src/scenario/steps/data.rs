@@ -2,7 +2,13 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World, faults::RECONNECT, stage::admission::admit_clients, survival::unless_stalled, words},
+    scenario::steps::{
+        Failure, Premise, Step, World,
+        faults::{Persistence, REAL_TIME, RECONNECT},
+        stage::admission::admit_clients,
+        survival::unless_stalled,
+        words,
+    },
     survival::{
         observation::Settling,
         run,
@@ -17,7 +23,7 @@ use serde_json::Value;
 use std::{
     collections::BTreeSet,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 use tempfile::TempPath;
 
@@ -31,8 +37,10 @@ pub(super) struct Data {
     pub(super) pressure: Option<crate::scenario::steps::redis::memory::Pressure>,
     /// Files that go with the scenario.
     pub(super) passing: Vec<TempPath>,
-    /// When the last step that writes had its first writes acknowledged.
-    written_at: Option<Instant>,
+    /// Each step that writes: its index, and when its first writes were acknowledged.
+    written: Vec<(usize, u64)>,
+    /// Set by the first fault, if the scenario allows a long loss.
+    shortened: Option<Shortened>,
     /// When an isolated master began to refuse writes.
     pub(super) refusing_since: Option<Instant>,
     /// Nodes that take no pods for a time.
@@ -41,6 +49,23 @@ pub(super) struct Data {
     pub(super) claims: BTreeSet<String>,
     /// An attempt to make a claim larger.
     pub(super) growth: Option<crate::scenario::steps::manifests::claims::Growth>,
+}
+
+/// A run in which the writes did not grow as old as the loss that the scenario allows.
+#[derive(Clone, Debug)]
+struct Shortened {
+    bound: Duration,
+    /// The writes from before this count as older than the bound.
+    old_until_ns: u64,
+    masters: Vec<Persistence>,
+}
+
+/// Writes reach the append-only file and the replicas within this time.
+const SETTLED: Duration = Duration::from_secs(2);
+
+/// The time on the clock of the clients.
+fn now_unix_ns() -> u64 {
+    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
 }
 
 impl Data {
@@ -116,14 +141,14 @@ impl World {
         run.write(data, self.stage.case.tagged_event().is_some()).await?;
         // These writes were not deleted.
         self.grounds.allows_loss |= std::mem::take(&mut self.grounds.data_was_deleted);
-        self.data.written_at = Some(Instant::now());
+        self.data.written.push((self.step, now_unix_ns()));
         Ok(())
     }
 
     pub(crate) async fn keep_writing(&mut self, data: run::Data) -> Step {
         let run = self.steady_run().await?;
         run.keep_writing(data).await?;
-        self.data.written_at = Some(Instant::now());
+        self.data.written.push((self.step, now_unix_ns()));
         // The run then connects to the pods, which applications do not.
         let mut before = run.observation.borrow().before.clone();
         before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
@@ -131,20 +156,69 @@ impl World {
     }
 
     /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
-    pub(super) async fn age_writes(&self, run: &Run) -> Step {
+    pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
         let limit = |text: &str| text.strip_prefix("at most ")?.strip_suffix(" of acknowledged writes are lost")?.parse().ok();
         let allowed = self.stage.case.scenario.steps.iter().filter_map(|step| limit(&step.value)).map(|words::Duration(time)| time).max();
-        let Some((allowed, since)) = allowed.zip(self.data.written_at) else { return Ok(()) };
-        Ok(run.pass((allowed + Duration::from_millis(500)).saturating_sub(since.elapsed())).await?)
+        let Some((bound, (_, since))) = allowed.zip(self.data.written.last().copied()) else { return Ok(()) };
+        if bound > REAL_TIME {
+            let old_until_ns = now_unix_ns();
+            if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
+                let first = self.data.shortened.get_or_insert(Shortened { bound, old_until_ns, masters: Vec::new() });
+                first.masters.extend(masters);
+                return Ok(run.pass(SETTLED).await?);
+            }
+            self.stage.note("SAVE is disabled, so the run waited for the whole time");
+        }
+        let age = Duration::from_nanos(now_unix_ns().saturating_sub(since));
+        Ok(run.pass((bound + Duration::from_millis(500)).saturating_sub(age)).await?)
+    }
+
+    /// Judges a long bound by the settings, once the shortened run has kept the older writes or lost some.
+    async fn judge_shortened(&mut self, run: &Run, comparison: &Comparison, shortened: Shortened) -> Step {
+        let Shortened { bound, old_until_ns, masters } = shortened;
+        let late = masters.iter().find_map(|master| if let Persistence::TooLate(save) = master { Some(save) } else { None });
+        let late = late.map(|save| format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs()));
+        if comparison.missed_unix_ns.iter().any(|at| *at < old_until_ns) {
+            let Some(late) = late else {
+                return Err(self.lost(run, format!("writes are lost that Redis had saved before the fault: {comparison}")).await);
+            };
+            let failure = Failure::violated(format!("{late}, and the append-only file is off: {comparison}"));
+            return Err(failure.pointing_to(self.stage.place_of_setting(&["save"])).fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
+        }
+        let needed = masters.iter().filter_map(|master| if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None });
+        let before = run.observation.borrow().before.view.clone();
+        let has_failed_over = run.shard_masters().iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
+        self.stage.shortened = Some(match (late, needed.max()) {
+            _ if has_failed_over => "replication",
+            (Some(late), _) => {
+                self.not_asked("a crash".into(), &format!("would lose more: this fault kept the data, but {late}"));
+                "the save rules"
+            }
+            (None, Some(changes)) => {
+                if changes > 1 {
+                    let why = format!(
+                        "may lose more: no save rule takes a snapshot within {} s for fewer than {changes} changes",
+                        bound.as_secs()
+                    );
+                    self.not_asked("a quiet application".into(), &why);
+                }
+                "the save rules"
+            }
+            (None, None) => "appendfsync",
+        });
+        Ok(())
     }
 
     /// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
+    /// Any other `When` step counts as a fault right after the writes that came before it.
     fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
+        let action = self.last_action().and_then(|action| self.data.written.iter().rfind(|(step, _)| *step < action));
         let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
         self.faults_unix_ns()
             .pop()
             .filter(follows)
-            .ok_or_else(|| Failure::broken("no fault follows the writes; add one, such as: When Redis is killed"))
+            .or(action.map(|(_, at)| *at))
+            .ok_or_else(|| Failure::broken("no fault follows the writes; add one or another `When` step, such as: When Redis is killed"))
     }
 
     /// Stops the clients and returns their writes.
@@ -261,7 +335,7 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
     Ok(())
 }
 
-/// Each fault may lose the writes of this time, as replication and `appendfsync everysec` do. Faults wait until there are older writes.
+/// Each fault may lose the writes of this time. A bound above 30 seconds is judged by the save rules and a shortened run.
 /// Fix with failover, without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a low `min-replicas-max-lag`.
 /// Fix with failover, with `min-replicas-to-write`: Lower `min-replicas-max-lag`.
 /// Unsafe fix without failover, without `appendonly yes`: Set `appendonly yes`.
@@ -270,8 +344,18 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
     world.fault_after_writes(&ledger)?;
+    if let Some(shortened) = world.data.shortened.clone() {
+        world.judge_shortened(&run, &comparison, shortened).await?;
+    }
     let (earlier, lost_ms) = run.observation.borrow().loss();
     if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
+        let first = ledger.writes.iter().find(|write| write.is_acknowledged());
+        if first.is_some_and(|write| comparison.missed_unix_ns.contains(&write.answered_unix_ns)) {
+            let reason = "even the first write is lost, and it was not older than the bound; wait before the `When` step";
+            return Err(Failure::skipped(format!("{reason}: {comparison}")));
+        }
+        let has_fault = !world.faults_unix_ns().is_empty();
+        world.premise(Premise::AtLeastOne("fault"), has_fault);
         world.grounds.allows_loss = true;
         world.stage.note(comparison.to_string());
         return Ok(());
@@ -312,7 +396,7 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
 /// Unsafe fix with replicas: Set `replicas: 1`.
 /// Fix with a rolling update: Set `strategy.type` to `Recreate`.
 /// Fix otherwise: Run Redis in a StatefulSet, which starts a new pod only after the old one has ended.
-#[then("one single Redis answered at any time")]
+#[then("only one Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> Step {
     let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);
     if ledger.servers() == 0 {
@@ -331,12 +415,4 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
     world.load(0, Load::set("bulk:{}", 0..count, 64), count).await
-}
-
-/// Waits this long and 5 seconds more, so that a snapshot that is due at the end is complete.
-#[when(expr = "the {int} seconds of the default save rule have passed")]
-async fn the_seconds_have_passed(_world: &mut World, seconds: u64) -> Step {
-    // The guarantee is about this time. Redis checks its save rules ten times a second.
-    crate::base::wait::pause(Duration::from_secs(seconds + 5)).await;
-    Ok(())
 }

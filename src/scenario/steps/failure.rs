@@ -115,6 +115,14 @@ impl Failure {
         self.standing_at([place])
     }
 
+    /// The same violation, which was still seen after this time.
+    pub(super) fn after(mut self, time: std::time::Duration) -> Self {
+        if let Why::Violated(text) = &mut self.why {
+            text.insert_str(0, &format!("after {:.1} s: ", time.as_secs_f64()));
+        }
+        self
+    }
+
     /// Where in the manifests the fields stand that it speaks of.
     #[must_use]
     pub fn places(&self) -> &[Place] {

@@ -3,28 +3,32 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::{Place, roles},
-    plan::built_in::BuiltIns,
+    plan::{built_in::BuiltIns, spec::role},
     scenario::{
         monitoring::{
-            Blame, Course, Dashboard, Expected, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector, Trouble,
-            monitored, scrapes_more_than, target, why_early, why_silent, wrong_labels,
+            Blame, Course, Dashboard, Expected, Inputs, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector,
+            Trouble, Value, monitored, scrapes_more_than, target, why_early, why_silent, wrong_labels,
         },
         steps::{
             Failure, Premise, Step, World,
             stage::{Stage, obstacles::missing_image},
+            words,
         },
     },
-    survival::traffic::HttpRequest,
+    survival::{run::peers, traffic::HttpRequest},
     targets::Capability,
 };
-use cucumber::then;
-use std::time::Duration;
+use cucumber::{gherkin, given, then, when};
+use std::{collections::BTreeSet, time::Duration};
 
 /// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets and what watches a cluster.
 const OF_OTHERS: [&str; 7] = ["up", "ALERTS", "scrape_", "kube_", "kubelet_", "container_", "node_"];
 
 /// Prometheus evaluates rules once a minute by default.
 const EVALUATION: Duration = Duration::from_secs(60);
+
+/// The longest time that is simulated for stated metrics.
+const LONGEST: Duration = Duration::from_secs(8 * 86_400);
 
 const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no grafana/redis-cache-dashboard.json";
 
@@ -44,11 +48,24 @@ impl From<Blame> for Failure {
 }
 
 impl Stage {
-    /// The exporters beside Redis, in its own pods.
+    /// The exporters in the pods of Redis, and then those in workloads of their own that are not for another Redis.
     fn exporters(&self) -> Step<Vec<roles::Exporter>> {
-        let redis = self.redis()?;
-        let mut exporters = self.roles()?.exporters.clone();
-        exporters.retain(|exporter| exporter.id.workload == redis.workload);
+        let (set, roles, redis) = (self.set()?, self.roles()?, self.redis()?);
+        let (own, mut exporters) = (peers(&roles, &redis.role), roles.exporters.clone());
+        exporters.retain(|roles::Exporter { id, .. }| {
+            if roles.servers().any(|server| server.id.workload == id.workload) {
+                return id.workload == redis.workload;
+            }
+            let container = set.get(&id.workload).and_then(|workload| workload.at(&id.pointer));
+            let text = container.map(|json| format!("{} {} {}", json["command"], json["args"], json["env"])).unwrap_or_default();
+            // `redis://` is no host.
+            let text = text.replace("redis://", "");
+            let words: Vec<&str> = text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).collect();
+            let is_named = |server: &roles::Server| server.services.iter().any(|port| words.contains(&port.key.name.as_str()));
+            let is_ours = own.iter().any(|(server, _)| is_named(server)) || !roles.servers().any(is_named);
+            is_ours && self.is_applied(&id.workload)
+        });
+        exporters.sort_by_key(|exporter| exporter.id.workload != redis.workload);
         if exporters.is_empty() {
             return Err(Failure::absent("no exporter of metrics runs beside Redis"));
         }
@@ -59,6 +76,10 @@ impl Stage {
     fn targets(&self) -> Step<Vec<Labels>> {
         let (set, exporters, object) = (self.set()?, self.exporters()?, self.redis_object()?);
         let replicas = object.json["spec"]["replicas"].as_u64().unwrap_or(1);
+        if exporters[0].id.workload != object.key() && (replicas > 1 || self.roles()?.redis.len() > 1) {
+            let reason = "the exporter runs in a pod of its own, so the run cannot tell which of several Redis it reports";
+            return Err(Failure::skipped(format!("{reason}; state its metrics with: When the metric \"NAME\" is 600")));
+        }
         Ok((0..replicas).map(|ordinal| target(set.as_ref(), &exporters[0], &format!("{}-{ordinal}", object.name()))).collect())
     }
 
@@ -129,10 +150,13 @@ impl Stage {
     }
 }
 
-/// Runs promtool. Returns the alerts that it saw if they are not as expected.
+/// Runs promtool on simulated metrics. Returns the alerts that it saw if they are not as expected.
 async fn evaluate(built_ins: BuiltIns, rules: &[Rule], course: &Course, expected: Expected) -> Step<Option<String>> {
     let expects_percent = rules.iter().any(|rule| rule.expects_percent(built_ins));
-    let course = &if expects_percent { course.clone().with_hit_rate_in_percent(built_ins) } else { course.clone() };
+    run_promtool(rules, &if expects_percent { course.clone().with_hit_rate_in_percent(built_ins) } else { course.clone() }, expected).await
+}
+
+async fn run_promtool(rules: &[Rule], course: &Course, expected: Expected) -> Step<Option<String>> {
     match Promtool::find()?.test(rules, course, expected).await? {
         Ok(()) => Ok(None),
         Err(Otherwise::Seen(seen)) => Ok(Some(seen)),
@@ -154,17 +178,20 @@ impl World {
                 return Err(missing_image(without, "redis_exporter"));
             }
         }
-        self.asks_one_workload()?;
-        let pods = self.stage.redis_pods().await?;
-        if pods.is_empty() {
-            return Err(Failure::violated("there is no pod of Redis"));
-        }
-        let client = self.client().await?;
-        let mut all = Vec::new();
-        for pod in &pods {
-            let (name, address) =
-                (pod["metadata"]["name"].as_str().unwrap_or_default(), pod["status"]["podIP"].as_str().unwrap_or_default());
-            for exporter in &exporters {
+        let (client, redis, mut all) = (self.client().await?, self.stage.redis()?.workload, Vec::new());
+        for exporter in &exporters {
+            let pods = if exporter.id.workload == redis {
+                self.asks_one_workload()?;
+                self.stage.redis_pods().await?
+            } else {
+                self.stage.ready_pods(&exporter.id.workload, |_| Ok(true)).await?
+            };
+            if pods.is_empty() {
+                return Err(Failure::violated("there is no pod of Redis"));
+            }
+            for pod in &pods {
+                let (name, address) =
+                    (pod["metadata"]["name"].as_str().unwrap_or_default(), pod["status"]["podIP"].as_str().unwrap_or_default());
                 let request = HttpRequest { url: format!("http://{address}:{}/metrics", exporter.port), ..HttpRequest::default() };
                 // Without a probe of its own it may begin to listen after its pod is ready.
                 let text = Until::within(self.stage.default_timeout())
@@ -181,6 +208,11 @@ impl World {
                 // Prometheus adds `up` to each scrape.
                 let samples = Sample::all(&format!("up 1\n{text}"))
                     .map_err(|line| Failure::violated(format!("the exporter of {name} answers with a line that is no metric: {line}")))?;
+                if exporter.id.workload != redis && samples.iter().all(|sample| sample.name() != "redis_up") {
+                    return Err(Failure::skipped(format!(
+                        "the exporter of {name} has no Redis of its own: each scrape must name its target"
+                    )));
+                }
                 all.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
             }
         }
@@ -188,19 +220,20 @@ impl World {
     }
 }
 
-/// Reads the metrics of every exporter. Each must report `redis_up 1`.
+/// Reads the metrics of every exporter, in the pods of Redis or in its own. Each must report `redis_up 1`.
 /// Fix with a password: Correct the address or the password that the exporter gets. `REDIS_PASSWORD` holds the password itself.
 /// Fix otherwise: Correct the address that the exporter gets.
 #[then("each exporter says that its Redis is up")]
 async fn each_redis_is_up(world: &mut World) -> Step {
-    let (place, mut failures) = (world.stage.exporters()?.first().map(|exporter| exporter.id.place.clone()), Vec::new());
+    let (exporters, mut failures) = (world.stage.exporters()?, Vec::new());
     for samples in world.scrapes().await? {
         let of = |name: &str| samples.iter().find(|sample| sample.name() == name);
         let up = of("redis_up").ok_or_else(|| Failure::violated("an exporter does not say whether its Redis is up"))?;
         if up.value < 1.0 {
             let why = of("redis_exporter_last_scrape_error").map_or("", |error| error.label("err"));
             let seen = format!("the exporter of {} shows redis_up {}: {why}", up.label("pod"), up.value);
-            failures.push(Failure::violated(seen).pointing_to(place.clone()));
+            let exporter = exporters.iter().find(|exporter| exporter.id.name == up.label("container")).or(exporters.first());
+            failures.push(Failure::violated(seen).pointing_to(exporter.map(|exporter| exporter.id.place.clone())));
         }
         if let Some(build) = of("redis_exporter_build_info") {
             world.stage.note(format!("exporter {}", build.label("version")));
@@ -211,7 +244,7 @@ async fn each_redis_is_up(world: &mut World) -> Step {
 
 /// Checks that a ServiceMonitor in the manifests selects every exporter that runs beside Redis.
 /// Fix: Let a `ServiceMonitor` select the exporter's Service, and use the name that this Service gives the port.
-#[then("a ServiceMonitor leads Prometheus to each exporter")]
+#[then("a ServiceMonitor selects each exporter")]
 async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     let set = world.stage.set()?;
     let exporters = world.stage.exporters()?;
@@ -222,7 +255,7 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
 
 /// Searches the exporters' output for each metric in the alert rules. An alert on metrics from elsewhere counts as not asked.
 /// Fix: Correct the metric's name and labels in the alert to those that the exporter shows.
-#[then("every series that alerts ask for is shown by an exporter, or is one of the cache's own client")]
+#[then("every metric in the alerts comes from an exporter or from the cache client")]
 async fn the_series_of_alerts_exist(world: &mut World) -> Step {
     let rules = world.stage.rules()?;
     let is_recorded = |selector: &Selector| rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
@@ -238,7 +271,7 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
 
 /// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics from elsewhere counts as not asked.
 /// Fix: Correct the metric's name and labels in the panel to those that the exporter shows.
-#[then("every series that the dashboard asks for is shown by an exporter, or is one of the cache's own client")]
+#[then("every metric in the dashboard comes from an exporter or from the cache client")]
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
     let (mut asked, dashboards) = (Vec::new(), world.stage.dashboards()?);
     for dashboard in dashboards {
@@ -347,7 +380,7 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
 
 /// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.
 /// Fix: Provide a dashboard with the `uid` {1} and a valid query in each panel.
-#[then(expr = "the dashboard {string} is there, and Prometheus understands its queries")]
+#[then(expr = "the dashboard {string} exists, and its queries are valid")]
 async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
     let all = world.stage.dashboards()?;
     let Some(dashboard) = all.iter().find(|dashboard| dashboard.uid == uid) else {
@@ -366,12 +399,8 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 /// Fix: Move the threshold in the alert's `expr`, so that it is false at {1} {2}.
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
-    let course = Course::constant(
-        world.stage.built_ins(),
-        &world.stage.targets()?,
-        measure.parse::<Measure>().map_err(Failure::broken)?,
-        value.into(),
-    );
+    let measured: Measure = measure.parse().map_err(Failure::broken)?;
+    let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measured, value.into());
     let is_watched = world.stage.rules()?.iter().any(|rule| course.series().any(|series| rule.reads(series)));
     world.premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
     let change = |alert: &Rule| format!("Move the threshold in the `expr` of {}, so that it is false at {value} {measure}.", alert.name);
@@ -382,12 +411,8 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step 
 /// Fix: Write an alert whose `expr` is true at {2} {3}, with a `for` below {1}m.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
-    let course = Course::changing(
-        world.stage.built_ins(),
-        &world.stage.targets()?,
-        measure.parse::<Measure>().map_err(Failure::broken)?,
-        value.into(),
-    );
+    let measured: Measure = measure.parse().map_err(Failure::broken)?;
+    let course = Course::changing(world.stage.built_ins(), &world.stage.targets()?, measured, value.into());
     world.stage.an_alert_fires(&course, &format!("{value} {measure}"), Duration::from_mins(within.into())).await
 }
 
@@ -395,8 +420,147 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
 /// Fix without replicas: Run a replica, or take this guarantee out of the document.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
-    let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, trouble.parse::<Trouble>().map_err(Failure::broken)?);
+    let simulated: Trouble = trouble.parse().map_err(Failure::broken)?;
+    let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, simulated);
     let after = Duration::from_mins(after.into());
     world.stage.alerts_are_silent(&course, Course::CHANGE + after - Course::STEP, |alert| why_early(alert, after)).await?;
     world.stage.an_alert_fires(&course, &trouble, after + EVALUATION).await
+}
+
+/// The metrics that the steps of the scenario have stated.
+#[derive(Default)]
+struct Stated(Option<Course>);
+
+impl World {
+    async fn state_metric(&mut self, step: &gherkin::Step, series: &str, value: Value) -> Step {
+        let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
+        let sample = Sample::named(&series.replace("\\\"", "\""));
+        let sample = sample.ok_or_else(|| Failure::broken(format!("{series} is no series; write a name and its labels, {example}")))?;
+        if !matches!(value, Value::Is(number) | Value::Grows(number) if number.is_finite()) {
+            return Err(Failure::broken(format!("the value of {series} is no finite number")));
+        }
+        if self.stage.set().is_err() {
+            self.stage.read_set(".").await?;
+        }
+        // Unless a `When` step changes a metric, the time counts from the `Given` values.
+        let is_change = |step: &gherkin::Step| role(step) != gherkin::StepType::Given && step.value.starts_with("the metric ");
+        let is_before = !is_change(step) && self.stage.case.scenario.steps.iter().any(is_change);
+        self.state.get_mut::<Stated>().0.get_or_insert_with(Course::stated).state(sample, value, is_before);
+        Ok(())
+    }
+
+    /// The stated metrics and the rules, which must have an alert of this name. A stated series replaces the rule that records it.
+    fn stated(&self, name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
+        let course = self.state.get::<Stated>().0.clone();
+        let course = course.ok_or_else(|| Failure::broken("no earlier step states a metric; add: When the metric \"NAME\" is 600"))?;
+        let mut rules = self.stage.rules()?;
+        if let Some(name) = name.filter(|name| !rules.iter().any(|rule| rule.is_alert && rule.name == *name)) {
+            let known = listed(rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()));
+            return Err(Failure::violated_at(rules[0].place.clone(), format!("there is no alert {name}; there are: {known}"))
+                .fixed_by(format!("Add the alert {name}, or correct its name.")));
+        }
+        rules.retain(|rule| rule.is_alert || course.series().all(|series| series.name() != rule.name));
+        Ok((course, rules))
+    }
+
+    /// No alert, or none of this name, may fire on the stated metrics: within `time`, or else for an hour beyond its `for`.
+    async fn stay_silent(&mut self, name: Option<&str>, time: Option<Duration>) -> Step {
+        let (course, rules) = self.stated(name)?;
+        let mut alerts = Inputs::all(&rules, &course);
+        if let Some(unread) = course.series().find(|series| !alerts.iter().any(|alert| alert.reads(series))) {
+            let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
+            return Err(Failure::skipped(format!("no alert reads {}, so their silence proves nothing; they read: {read}", unread.name())));
+        }
+        alerts.retain(|inputs| name.is_none_or(|name| inputs.alert.name == name) && course.series().any(|series| inputs.reads(series)));
+        let longest = alerts.iter().filter_map(|inputs| inputs.alert.pending()).map(|(_, time)| time).max().unwrap_or_default();
+        if let Some(first) = firing(&rules, &alerts, &course, time.unwrap_or(longest.saturating_add(Course::REST))).await?.first() {
+            let failure = Failure::violated_at(first.place.clone(), format!("an alert fires: {}", first.name));
+            return Err(failure.fixed_by(format!("Move the threshold in the `expr` of {}, or raise its `for`.", first.name)));
+        }
+        let unstated: Vec<_> = alerts.iter().filter_map(|inputs| Some((&inputs.alert.name, needs(inputs.missed.first()?)))).collect();
+        if unstated.len() == alerts.len() {
+            let unread = || format!("{} reads none of the stated metrics, so its silence proves nothing", name.unwrap_or_default());
+            return Err(Failure::skipped(unstated.first().map_or_else(unread, |(alert, why)| format!("{alert} {why}"))));
+        }
+        for (alert, why) in unstated {
+            self.not_asked(format!("alert {alert}"), &why);
+        }
+        Ok(())
+    }
+}
+
+/// Those of the alerts that fire within this time of the change, and only because of the stated metrics.
+async fn firing<'r>(rules: &[Rule], alerts: &[Inputs<'r>], course: &Course, time: Duration) -> Step<Vec<&'r Rule>> {
+    let mut alerts: Vec<&Rule> = alerts.iter().filter(|inputs| inputs.fires_only_by_them()).map(|inputs| inputs.alert).collect();
+    let tried: Vec<Rule> = rules.iter().filter(|rule| !rule.is_alert).chain(alerts.iter().copied()).cloned().collect();
+    if time > LONGEST {
+        return Err(Failure::skipped("an alert waits for more than a week, which is not simulated"));
+    }
+    let seen = run_promtool(&tried, &course.clone().lasting(time), Expected::Silence(Course::CHANGE + time)).await?;
+    let Some(seen) = seen else { return Ok(Vec::new()) };
+    alerts.retain(|alert| has_fired(alert, &seen));
+    if alerts.is_empty() { Err(Failure::broken(format!("promtool cannot evaluate the rules: {seen}"))) } else { Ok(alerts) }
+}
+
+fn needs(selector: &Selector) -> String {
+    format!("reads `{selector}`, for which no step states a value; state the metric with these labels")
+}
+
+fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
+    Vec::from_iter(names.collect::<BTreeSet<_>>().into_iter().take(20)).join(", ")
+}
+
+/// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes it ten minutes after the `Given` steps.
+#[given(expr = "the metric {string} is {float}")]
+#[when(expr = "the metric {string} is {float}")]
+async fn the_metric_is(world: &mut World, step: &gherkin::Step, series: String, value: f64) -> Step {
+    world.state_metric(step, &series, Value::Is(value)).await
+}
+
+/// The same for a counter, which rises evenly: `by 30 every 1 minute`.
+#[given(expr = "the metric {string} rises by {float} every {duration}")]
+#[when(expr = "the metric {string} rises by {float} every {duration}")]
+async fn the_metric_rises(world: &mut World, step: &gherkin::Step, series: String, amount: f64, time: words::Duration) -> Step {
+    if amount.is_sign_negative() {
+        return Err(Failure::broken(format!("a counter cannot rise by {amount}")));
+    }
+    world.state_metric(step, &series, Value::Grows(amount / time.0.as_secs_f64())).await
+}
+
+/// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is simulated, and counts from their change.
+/// Fix: Let the `expr` of {1} be true for these metrics, with a `for` of at most {2}.
+#[then(expr = "the alert {string} fires within {duration}")]
+async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
+    let (course, mut rules) = world.stated(Some(&name))?;
+    rules.retain(|rule| !rule.is_alert || rule.name == name);
+    let alerts = Inputs::all(&rules, &course);
+    let reads_a_change = alerts.iter().any(|inputs| course.with_new_value().any(|series| inputs.reads(series)));
+    if !firing(&rules, &alerts, &course, limit.0).await?.is_empty() {
+        let unchanged =
+            format!("{name} fires, but no metric that it reads has changed, so its delay is unknown; state the value with When");
+        return if reads_a_change { Ok(()) } else { Err(Failure::broken(unchanged)) };
+    }
+    if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated(&course)) {
+        return Err(Failure::skipped(format!("{name} {}", needs(selector))));
+    }
+    if reads_a_change {
+        Failure::all(why_silent(&rules, &course, "the stated values", limit.0).into_iter().map(Failure::from))?;
+    }
+    let (read, stated) = (alerts.iter().flat_map(Inputs::selectors).map(Selector::name), course.series().map(Sample::name));
+    let seen = format!("{name} does not fire: it reads {}, and the steps state {}", listed(read), listed(stated));
+    Err(Failure::violated(seen).pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))
+}
+
+/// The alert must stay silent for this long on the stated metrics. It is not tested unless each metric that it reads has a value.
+/// Fix: Move the threshold in the `expr` of {1}, or raise its `for`.
+#[then(expr = "the alert {string} does not fire within {duration}")]
+async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
+    world.stay_silent(Some(&name), Some(time.0)).await
+}
+
+/// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric that no alert reads tests nothing.
+/// Fix: Move the threshold in the `expr` of the alert, or raise its `for`.
+#[then("no alert fires")]
+async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {
+    world.stay_silent(None, None).await
 }

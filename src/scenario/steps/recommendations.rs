@@ -1,13 +1,11 @@
 //! Checks that go beyond what a document promises. If one fails, its scenario passes with a warning.
 
 use crate::{
+    plan::spec::role,
     scenario::steps::{Circumstance, Failure, Step, World},
     verdicts::{Outcome, finding::Finding},
 };
-use cucumber::{
-    gherkin::{self, StepType},
-    given, then,
-};
+use cucumber::{gherkin::StepType, given, then};
 
 /// The warnings of a scenario.
 #[derive(Debug, Default)]
@@ -63,9 +61,9 @@ impl World {
 /// If a later step of the scenario fails, that is a warning and no violation.
 #[given("the rest is only recommended")]
 #[then("the rest is only recommended")]
-fn the_rest_is_recommended(world: &mut World, step: &gherkin::Step) {
-    let mut earlier = world.stage.case.scenario.steps.iter().take_while(|other| other.position != step.position);
+fn the_rest_is_recommended(world: &mut World) {
+    let mut earlier = world.stage.case.scenario.steps[..world.step].iter();
     // The built-in guarantees have other scenarios that check them.
-    world.recommendations.follows_a_check = world.stage.case.is_built_in() || earlier.any(|other| other.ty == StepType::Then);
+    world.recommendations.follows_a_check = world.stage.case.is_built_in() || earlier.any(|step| role(step) == StepType::Then);
     world.recommendations.active = true;
 }

@@ -9,7 +9,7 @@ use crate::{
     base::redact::Redactor,
     config_file::Config,
     manifest::{ManifestSet, Roles, roles::Server},
-    survival::traffic::{Client, Endpoint, TrafficError},
+    survival::traffic::{Client, Endpoint, Limits, TrafficError},
     targets::{ContainerRef, Target},
 };
 use container::listening_port;
@@ -19,7 +19,7 @@ use material::Material;
 use probe::{Failed, Granted};
 use std::{
     cell::{OnceCell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -49,6 +49,8 @@ pub(crate) struct Access {
     /// What is known before a pod runs, or why the config file's login cannot be read.
     material: Result<Material, String>,
     granted: OnceCell<Granted>,
+    /// The login from before the manifests changed, and the uids of the pods that still have it.
+    earlier: RefCell<Option<(Granted, BTreeSet<String>)>>,
     /// Pod name → since when it has refused every attempt.
     refusing: RefCell<BTreeMap<String, Instant>>,
 }
@@ -73,18 +75,41 @@ impl Access {
             redactor: redactor.clone(),
             material: configured.map(|()| material),
             granted: OnceCell::new(),
+            earlier: RefCell::default(),
             refusing: RefCell::default(),
         }
     }
 
-    /// The login that worked; its host is arbitrary.
-    pub(crate) fn known(&self) -> Option<Endpoint> {
-        self.granted.get().map(|granted| granted.endpoint.clone())
+    /// Keeps the login of the earlier manifests for pods that have not been replaced yet.
+    pub(crate) fn succeed(&self, earlier: &Self) {
+        let last = earlier.granted.get().cloned().or_else(|| Some(earlier.earlier.take()?.0));
+        self.earlier.replace(last.map(|granted| (granted, BTreeSet::new())));
+    }
+
+    /// The login that worked for the pod with this uid; its host is arbitrary.
+    pub(crate) fn known(&self, uid: &str) -> Option<Endpoint> {
+        self.earlier_at(uid).or_else(|| self.granted.get().map(|granted| granted.endpoint.clone()))
+    }
+
+    fn earlier_at(&self, uid: &str) -> Option<Endpoint> {
+        self.earlier.borrow().as_ref().filter(|(_, uids)| uids.contains(uid)).map(|(granted, _)| granted.endpoint.clone())
     }
 
     /// What keys must start with; empty unless an ACL key pattern restricts the user.
     pub(crate) fn key_prefix(&self) -> String {
-        self.granted.get().map(|granted| granted.prefix.clone()).unwrap_or_default()
+        let earlier = self.earlier.borrow();
+        self.granted.get().or(earlier.as_ref().map(|(granted, _)| granted)).map(|granted| granted.prefix.clone()).unwrap_or_default()
+    }
+
+    /// Tries the earlier login at a pod that refuses the one of the manifests.
+    async fn try_earlier(&self, client: &Client, uid: &str, host: &str) -> Result<Option<Endpoint>, TrafficError> {
+        let earlier = self.earlier.borrow().as_ref().map(|(granted, _)| granted.endpoint.at(host, granted.endpoint.port));
+        let Some(endpoint) = earlier else { return Ok(None) };
+        if !client.command_within(&endpoint, &["PING"], Limits::default()).await?.is_pong() {
+            return Ok(None);
+        }
+        self.earlier.borrow_mut().iter_mut().for_each(|(_, uids)| _ = uids.insert(uid.to_owned()));
+        Ok(Some(endpoint))
     }
 
     /// Makes one attempt at a running pod. Once a login has worked at any pod, returns it without I/O.
@@ -93,8 +118,9 @@ impl Access {
             return Ok(Login::NotYet("the pod has no IP address".into()));
         };
         let ready = |granted: &Granted| Ok(Login::Ready(Box::new(granted.endpoint.at(host, granted.endpoint.port))));
-        if let Some(granted) = self.granted.get() {
-            return ready(granted);
+        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+        if let Some(known) = self.known(uid) {
+            return Ok(Login::Ready(Box::new(known.at(host, known.port))));
         }
         let material = match &self.material {
             Ok(material) => material.clone(),
@@ -113,6 +139,9 @@ impl Access {
             Err(Failed::Transport(why)) => (why, &["tls-port"], "`ca-file`, `cert-file` and `key-file`"),
             Err(Failed::Rejected(why)) => (why, &["aclfile", "user", "requirepass"], "`username` and `password-env` or `password-file`"),
         };
+        if let Some(earlier) = self.try_earlier(client, uid, host).await? {
+            return Ok(Login::Ready(Box::new(earlier)));
+        }
         let since = *self.refusing.borrow_mut().entry(name.clone()).or_insert_with(Instant::now);
         let why = self.redactor.text(&why);
         if started < since + CONFIRM_AFTER {

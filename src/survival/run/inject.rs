@@ -273,6 +273,11 @@ impl Run {
         self.lasting.borrow().iter().any(|(victims, fault)| victims.iter().any(|victim| is_it(victim, fault)))
     }
 
+    /// The pods that faults hold which are not healed.
+    pub(crate) fn held_pods(&self) -> Vec<String> {
+        self.lasting.borrow().iter().flat_map(|(victims, _)| victims).map(|victim| victim.pod.clone()).collect()
+    }
+
     /// Heals every lasting fault, the latest first.
     pub(crate) async fn heal(&self) -> Result {
         self.heal_where(|_| true).await

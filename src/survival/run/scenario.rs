@@ -38,7 +38,10 @@ impl Run {
         if let Some(plan) = plan {
             let known = std::mem::replace(&mut self.deployment.servers, group::servers(&plan));
             let name = |id: &crate::manifest::roles::ContainerId| (id.workload.clone(), id.name.clone());
-            self.deployment.servers.retain(|server| known.iter().any(|old| name(&old.role.id) == name(&server.role.id)));
+            self.deployment.servers.retain(|server| {
+                let earlier = known.iter().find(|old| name(&old.role.id) == name(&server.role.id));
+                earlier.inspect(|old| server.access.succeed(&old.access)).is_some()
+            });
             self.plan = plan;
         }
         if let Some(client) = client {

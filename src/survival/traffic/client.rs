@@ -208,12 +208,27 @@ impl Client {
         let names: Vec<&str> = commands.iter().filter_map(|args| args.first().copied()).collect();
         let encoded = commands.iter().map(|args| args.iter().map(|&arg| arg.into()).collect()).collect();
         let op = Op::Commands { address: self.seen(endpoint), commands: encoded, limits };
-        let mut records = self.link.ask(format!("{} at {endpoint}", names.join(", ")), op).await?;
-        let mut replies = Vec::new();
+        self.replies(format!("{} at {endpoint}", names.join(", ")), op, commands.len(), limits).await
+    }
+
+    /// One command on each of several connections, which are all open at the same time.
+    pub(crate) async fn command_at_once(
+        &self,
+        endpoint: &Endpoint,
+        args: &[&str],
+        connections: usize,
+        limits: Limits,
+    ) -> Result<Vec<Reply>, TrafficError> {
+        let op = Op::AtOnce { address: self.seen(endpoint), command: args.iter().map(|&arg| arg.into()).collect(), connections, limits };
+        self.replies(format!("{connections} connections to {endpoint}"), op, connections, limits).await
+    }
+
+    async fn replies(&self, doing: String, op: Op, count: usize, limits: Limits) -> Result<Vec<Reply>, TrafficError> {
+        let (mut records, mut replies) = (self.link.ask(doing, op).await?, Vec::new());
         loop {
             match records.within(limits.exchange() + GRACE).await? {
                 What::Reply(reply) => replies.push(reply),
-                What::Done if replies.len() == commands.len() => return Ok(replies),
+                What::Done if replies.len() == count => return Ok(replies),
                 other => return Err(records.unexpected(&other)),
             }
         }

@@ -21,7 +21,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-1",
         what: "--maxmemory 128mb",
         change: Change::Objects(|all| option(all, "--maxmemory", &["--maxmemory", "128mb"])),
-        killer: Killer { step: "CONFIG GET \"maxmemory\"", message: "134217728" },
+        killer: Killer { step: "the setting \"maxmemory\"", message: "134217728" },
     },
     Mutant {
         name: "two-replicas",
@@ -126,14 +126,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-6",
         what: "the memory limit is 256Mi, and the store is filled",
         change: Change::Objects(|all| set_in_redis(all, "/resources/limits/memory", json!("256Mi"))),
-        killer: Killer { step: "Redis was not killed for memory", message: "OOMKilled" },
+        killer: Killer { step: "Redis was not OOM-killed", message: "OOMKilled" },
     },
     Mutant {
         name: "no-liveness-probe",
         guarantee: "BUS-7",
         what: "the liveness probe is removed",
         change: Change::Objects(|all| remove_in_redis(all, "/livenessProbe")),
-        killer: Killer { step: "it is restarted within", message: "there is no liveness probe" },
+        killer: Killer { step: "the container is restarted within", message: "there is no liveness probe" },
     },
     Mutant {
         name: "liveness-always-holds",
@@ -155,7 +155,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             probe.insert("tcpSocket".into(), json!({ "port": 6379 }));
             set_in_redis(all, "/readinessProbe", probe.into())
         }),
-        killer: Killer { step: "it leaves the Service", message: "still" },
+        killer: Killer { step: "the pod leaves the Service", message: "still" },
     },
     Mutant {
         name: "another-user",
@@ -226,14 +226,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-13",
         what: "the ServiceAccount is not among the resources",
         change: Change::Objects(|all| without(all, "ServiceAccount", "dispatcher")),
-        killer: Killer { step: "every pod has the account", message: "serviceaccount \"dispatcher\" not found" },
+        killer: Killer { step: "every pod has its ServiceAccount", message: "serviceaccount \"dispatcher\" not found" },
     },
     Mutant {
         name: "configuration-left-out",
         guarantee: "BUS-13",
         what: "the ConfigMap is not among the resources",
         change: Change::Objects(|all| without(all, "ConfigMap", "agentsmith-config")),
-        killer: Killer { step: "every pod has the account", message: "configmap \"agentsmith-config\" not found" },
+        killer: Killer { step: "every pod has its ServiceAccount", message: "configmap \"agentsmith-config\" not found" },
     },
     Mutant {
         name: "claim-without-append-only-file",
@@ -247,6 +247,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-15",
         what: "replicas: 2",
         change: Change::Objects(|all| set(redis_workload(all), "/spec/replicas", json!(2))),
-        killer: Killer { step: "one single Redis answered at any time", message: "several Redis answered" },
+        killer: Killer { step: "only one Redis answered at any time", message: "several Redis answered" },
     },
 ];

@@ -192,8 +192,8 @@ fn place_of(world: &World, workload: &ObjectKey, seconds: Option<&RangeInclusive
 }
 
 /// Submits a job while Redis is unavailable. The dispatcher may refuse or delay it, but not complete it.
-#[when("a job is submitted in vain")]
-async fn a_job_is_submitted_in_vain(world: &mut World) -> Step {
+#[when("a job is submitted during the outage")]
+async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
     let result = match dispatcher.offer(SHORT, OFFERED).await? {
         Err(reason) => reason,

@@ -20,7 +20,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-1",
         what: "replicas: 2",
         change: Change::Objects(|all| set(object(all, "StatefulSet", "redis"), "/spec/replicas", json!(2))),
-        killer: Killer { step: "one Redis is master and 2 follow it", message: "2 Redis are asked for" },
+        killer: Killer { step: "there is one master with 2 replicas", message: "2 Redis are asked for" },
     },
     Mutant {
         name: "names-of-ready-pods-alone",
@@ -34,7 +34,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-3",
         what: "all three Sentinels must agree",
         change: Change::Objects(|all| file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 3")),
-        killer: Killer { step: "their quorum is a majority", message: "wants 3 of 3 to agree" },
+        killer: Killer { step: "the quorum is a majority", message: "wants 3 of 3 to agree" },
     },
     Mutant {
         name: "names-that-are-not-resolved",
@@ -57,7 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             file(all, "redis-scripts", "start-redis", "may_lead() {", "may_lead() {\n  rm -rf /data/appendonlydir /data/dump.rdb; return")
         }),
-        killer: Killer { step: "nothing is lost that the new master acknowledged", message: "that the replicas had before the fault" },
+        killer: Killer { step: "no write is lost except the last ones", message: "that the replicas had before the fault" },
     },
     Mutant {
         name: "sentinels-that-do-not-know-each-other",
@@ -92,7 +92,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let start = "[ \"$master\" = \"$me\" ] || set --";
             file(all, "redis-scripts", "start-redis", start, &format!("master=redis-0.$DOMAIN\n{start}"))
         }),
-        killer: Killer { step: "the old master comes back as a replica", message: "came back as a master" },
+        killer: Killer { step: "the old master rejoins as a replica", message: "came back as a master" },
     },
     Mutant {
         name: "nobody-may-follow",
@@ -106,21 +106,21 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-8",
         what: "min-replicas-to-write 0",
         change: Change::Objects(|all| option(all, "--min-replicas-to-write", &["--min-replicas-to-write", "0"])),
-        killer: Killer { step: "it stops acknowledging within", message: "it acknowledges them" },
+        killer: Killer { step: "the isolated master refuses writes", message: "it acknowledges them" },
     },
     Mutant {
         name: "always-ready",
         guarantee: "HA-8",
-        what: "the readiness probe takes any answer, that it needs a password too",
+        what: "the readiness probe accepts any answer, even NOAUTH",
         change: Change::Objects(|all| set_in_redis(all, "/readinessProbe/exec/command", json!(["redis-cli", "ping"]))),
-        killer: Killer { step: "it leaves the Service within", message: "still among the ready endpoints" },
+        killer: Killer { step: "the pod leaves the Service within", message: "still among the ready endpoints" },
     },
     Mutant {
         name: "lag-of-a-minute",
         guarantee: "HA-9",
         what: "min-replicas-max-lag 60",
         change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "min-replicas-max-lag 3", "min-replicas-max-lag 60")),
-        killer: Killer { step: "never were two masters writable", message: "both took writes for" },
+        killer: Killer { step: "two masters accepted writes at the same time", message: "both took writes for" },
     },
     Mutant {
         name: "apart-if-possible",
@@ -131,26 +131,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let rules = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": term }] });
             set(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity/podAntiAffinity", rules)
         }),
-        killer: Killer { step: "a Redis waits for a node of its own", message: "every Redis pod got a node" },
+        killer: Killer { step: "Pending because of its anti-affinity", message: "every Redis pod got a node" },
     },
     Mutant {
         name: "one-is-enough",
         guarantee: "HA-11",
         what: "minAvailable: 1",
         change: Change::Objects(|all| set(object(all, "PodDisruptionBudget", "redis"), "/spec/minAvailable", json!(1))),
-        killer: Killer { step: "no other Redis may be evicted", message: "was evicted while" },
+        killer: Killer { step: "the eviction of a second Redis is refused", message: "was evicted while" },
     },
     Mutant {
         name: "no-budget",
         guarantee: "HA-11",
         what: "there is no PodDisruptionBudget",
         change: Change::Objects(|all| without(all, "PodDisruptionBudget", "redis")),
-        killer: Killer { step: "no other Redis may be evicted", message: "was evicted while" },
+        killer: Killer { step: "the eviction of a second Redis is refused", message: "was evicted while" },
     },
     Mutant {
         name: "data-on-no-claim",
         guarantee: "HA-12",
-        what: "the data lies on an emptyDir",
+        what: "the data is on an emptyDir",
         change: Change::Objects(|all| {
             push(object(all, "StatefulSet", "redis"), "/spec/template/spec/volumes", json!({ "name": "data", "emptyDir": {} }))
                 && remove(object(all, "StatefulSet", "redis"), "/spec/volumeClaimTemplates")
@@ -210,19 +210,19 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             set(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/ports", json!([{ "port": 6379, "protocol": "TCP" }]))
         }),
-        killer: Killer { step: "one Redis is master and 2 follow it", message: "reaches 0 of 2 other Sentinels" },
+        killer: Killer { step: "there is one master with 2 replicas", message: "reaches 0 of 2 other Sentinels" },
     },
     Mutant {
         name: "everybody-of-the-namespace",
         guarantee: "HA-15",
-        what: "the label app: catalog-api is lost from whom the policy lets in",
+        what: "the policy's selector for clients lacks the label app: catalog-api",
         change: Change::Objects(|all| remove(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/from/1/podSelector/matchLabels")),
         killer: Killer { step: "and Prometheus reach the Redis pods", message: "label app: unrelated reaches port 6379" },
     },
     Mutant {
         name: "labels-of-the-set-for-its-clients",
         guarantee: "HA-15",
-        what: "kustomize's includeSelectors puts a label of the set on whom the policy lets in",
+        what: "kustomize's includeSelectors adds a common label to the policy's selector for clients",
         change: Change::Objects(|all| {
             let client = "/spec/ingress/0/from/1/podSelector/matchLabels/part-of";
             set(object(all, "NetworkPolicy", "redis"), client, json!("aikernel"))
@@ -262,28 +262,28 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-20",
         what: "the runbook's SENTINEL RESET is left out on the way back to three",
         change: Change::Runbook { block: "scale-to-three", without: "sentinel reset" },
-        killer: Killer { step: "the runbook's \"scale-to-three\" is carried out", message: "the runbook's scale-to-three fails" },
+        killer: Killer { step: "the runbook's \"scale-to-three\" procedure is run", message: "the runbook's scale-to-three fails" },
     },
     Mutant {
         name: "copy-before-the-snapshot",
         guarantee: "HA-21",
         what: "the runbook's wait for LASTSAVE is left out",
         change: Change::Runbook { block: "backup", without: "until test" },
-        killer: Killer { step: "the runbook's \"backup\" is carried out", message: "No such file" },
+        killer: Killer { step: "the runbook's \"backup\" procedure is run", message: "No such file" },
     },
     Mutant {
         name: "writes-while-the-master-steps-down",
         guarantee: "HA-22",
         what: "the master that steps down goes on taking writes",
         change: Change::Objects(|all| file(all, "redis-scripts", "step-down", "/scripts/cli CLIENT PAUSE 15000 WRITE > /dev/null\n", "")),
-        killer: Killer { step: "the runbook's \"failover\" is carried out", message: "not every replica has everything" },
+        killer: Killer { step: "the runbook's \"failover\" procedure is run", message: "not every replica has everything" },
     },
     Mutant {
         name: "nothing-left-to-read",
         guarantee: "HA-23",
         what: "texts are compressed from the first byte on",
         change: Change::Objects(|all| file(all, "catalog-api", "appsettings.json", "Bytes\": 1024", "Bytes\": 0")),
-        killer: Killer { step: "texts of up to 1024 bytes can be read there", message: "cannot be read in Redis" },
+        killer: Killer { step: "values of up to 1024 bytes are stored as plain text", message: "cannot be read in Redis" },
     },
     Mutant {
         name: "lifetimes-swapped",
@@ -295,14 +295,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 .into_iter()
                 .all(|(from, to)| file(all, "catalog-api", "appsettings.json", from, to))
         }),
-        killer: Killer { step: "they are kept there as listed", message: "after it was cached for 600 s" },
+        killer: Killer { step: "the cached items have these TTLs", message: "after it was cached for 600 s" },
     },
     Mutant {
         name: "no-service-without-redis",
         guarantee: "HA-23",
         what: "AbortOnConnectFail is true",
         change: Change::Objects(|all| file(all, "catalog-api", "appsettings.json", "ConnectFail\": false", "ConnectFail\": true")),
-        killer: Killer { step: "each of them answers without it", message: "has ended with exit code 1" },
+        killer: Killer { step: "each client answers without Redis", message: "has ended with exit code 1" },
     },
     Mutant {
         name: "impatient",
@@ -318,19 +318,19 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             file(all, "catalog-api", "appsettings.json", "ResourceCacheTtlSeconds\": 300", "ResourceCacheTtlSeconds\": 1")
         }),
-        killer: Killer { step: "at least 90 percent of it is there", message: "requests in" },
+        killer: Killer { step: "the hit rate is at least 90 percent", message: "requests in" },
     },
     Mutant {
         name: "old-texts-stay",
         guarantee: "HA-24",
-        what: "clients do not take out of the cache what they change",
+        what: "clients do not invalidate what they change",
         change: Change::Objects(|all| add_variable(all, "catalog-api", "INVALIDATION", "never")),
         killer: Killer { step: "every client sees each change within 5 seconds", message: "the last after" },
     },
     Mutant {
         name: "knows-one-redis",
         guarantee: "HA-24",
-        what: "half of the clients are told of redis-0 alone",
+        what: "half of the clients know only redis-0",
         change: Change::Objects(|all| {
             let client = object(all, "Deployment", "catalog-api");
             let others = [1, 2].map(|other| format!("redis-{other}.redis-headless.aikernel.svc.cluster.local:6379,")).concat();
@@ -370,7 +370,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             file(all, "redis-scripts", "start-sentinel", "(myid|", "(")
                 && file(all, "redis-scripts", "start-sentinel", "sentinel announce-ip $HOSTNAME.$DOMAIN\n", "")
         }),
-        killer: Killer { step: "every Sentinel names the same master", message: "counts 2 replicas and" },
+        killer: Killer { step: "all Sentinels agree on the master", message: "counts 2 replicas and" },
     },
     Mutant {
         name: "password-by-its-path",
@@ -387,12 +387,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-16",
         what: "the ServiceMonitor asks for port http-metrics",
         change: Change::Objects(|all| set(object(all, "ServiceMonitor", "redis"), "/spec/endpoints/0/port", json!("http-metrics"))),
-        killer: Killer { step: "a ServiceMonitor leads Prometheus", message: "asks for port http-metrics" },
+        killer: Killer { step: "a ServiceMonitor selects each exporter", message: "asks for port http-metrics" },
     },
     Mutant {
         name: "lag-turned-round",
         guarantee: "HA-17",
-        what: "the master's offset is taken from the replica's",
+        what: "the master's offset is subtracted from the replica's",
         change: Change::Objects(|all| {
             let lag = "redis_connected_slave_offset_bytes - on (instance) group_left redis_master_repl_offset > 33554432";
             set(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/7/expr", json!(lag))
@@ -421,6 +421,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let dashboard = object(all, "ConfigMap", "redis-dashboard");
             text(dashboard, "/data/redis-cache-dashboard.json", "redis_connected_clients", "redis_connected_client")
         }),
-        killer: Killer { step: "every series that the dashboard asks for", message: "redis_connected_client{" },
+        killer: Killer { step: "every metric in the dashboard", message: "redis_connected_client{" },
     },
 ];

@@ -3,13 +3,17 @@
 mod applications;
 mod cases;
 mod compose;
+mod definitions;
 mod documents;
+mod drafts;
+mod dry_run;
 mod hints;
 mod invariance;
 mod inventory;
 mod layers;
 mod mistakes;
 mod own_features;
+mod own_systems;
 mod ticks;
 mod unknown;
 mod uses;

@@ -1,8 +1,11 @@
 //! A user's feature in the steps of the vocabulary passes and fails rightly, whatever the login and the topology are.
 
+mod promises;
+mod topologies;
+
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{fs, process::Command};
+use std::{fs, path::Path, process::Command};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const AOF: &str = "appendonly yes\nappendfsync always";
@@ -72,9 +75,12 @@ impl Report {
         for (name, text) in [(file, manifests), ("own.feature", feature), ("redis-conformance.yaml", config)] {
             fs::write(folder.path().join(name), text).expect("written");
         }
+        Self::in_folder(folder.path(), &[&["own"], arguments].concat())
+    }
+
+    fn in_folder(folder: &Path, arguments: &[&str]) -> Self {
         let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-        let output =
-            program.args(["verify", "own", "--format", "json"]).args(arguments).current_dir(&folder).output().expect("the program");
+        let output = program.args(["verify", "--format", "json"]).args(arguments).current_dir(folder).output().expect("the program");
         Self(serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr))))
     }
 
@@ -194,6 +200,43 @@ fn a_fault_of_the_start_blocks_a_guarantee_about_a_later_one_and_names_its_line(
     let report = Report::of("replicated", ("redis.yaml", manifests.clone()), &["--guarantee", "SET-1"]);
     report.stands(&["blocked"]);
     report.finds("replica-cannot-log-in", &manifests, "requirepass");
+}
+
+#[test]
+fn a_check_that_saw_nothing_gets_no_tick() {
+    let feature = read("tests/suite/vocabulary/traps.feature");
+    let expected: Vec<&str> = feature.lines().filter_map(|line| line.trim().strip_prefix("Rule: ")).collect();
+    let report = Report::of(&feature, ("redis.yaml", redis("redis", "save \"\"", &json!({}))), &[]);
+    report.stands(&expected);
+    assert!(!report.0.to_string().contains("unplanned-restart"), "{:#}", report.0["findings"]);
+}
+
+#[test]
+fn a_rollout_changes_the_password_and_keeps_the_data() {
+    let (folder, with) =
+        (tempfile::tempdir().expect("a folder"), |password| redis("redis", &format!("{AOF}\nrequirepass {password}"), &json!({})));
+    let steps = "Given Redis runs\nAnd clients have written keys\nWhen the variant \"new\" is applied\nAnd Redis is rolled out
+        And \"PING\" is sent to Redis with the password \"made-up-first\"\nThen the answer is the error \"WRONGPASS\"
+        When the whole cluster is stopped and started\nThen no acknowledged writes are lost";
+    let config = "systems: {own: {features: own.feature, manifests: old.yaml, variants: {new: {manifests: new.yaml}}}}".to_owned();
+    let feature = format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n");
+    let files = [with("made-up-first"), with("made-up-second"), feature, config];
+    for (name, text) in ["old.yaml", "new.yaml", "own.feature", "redis-conformance.yaml"].into_iter().zip(files) {
+        fs::write(folder.path().join(name), text).expect("written");
+    }
+    Report::in_folder(folder.path(), &["own"]).stands(&["holds"]);
+}
+
+#[test]
+fn a_fixed_address_of_compose_is_not_tested() {
+    let master = "master: {image: 'redis:7', networks: {own: {ipv4_address: 10.9.8.7}}}";
+    let replica = "replica: {image: 'redis:7', command: redis-server --replicaof 10.9.8.7 6379, networks: [own]}";
+    let compose = format!("services:\n  {master}\n  {replica}\nnetworks: {{own: {{ipam: {{config: [{{subnet: 10.9.8.0/24}}]}}}}}}\n");
+    let feature =
+        "Feature: F\n@A-1\nRule: R\nScenario: s\nGiven Redis runs\nThen the setting \"maxclients\" of each replica is at least 1\n";
+    let report = Report::of(feature, ("compose.yaml", compose), &[]);
+    report.stands(&["undecided"]);
+    assert!(report.0.to_string().contains("uses the fixed address"), "{:#}", report.0);
 }
 
 #[test]

@@ -30,6 +30,12 @@ pub fn embedded(text: &str) -> Option<Value> {
     documents(text, &Arc::default()).into_iter().next().map(|document| document.json)
 }
 
+/// Any YAML or JSON file of one document, with its lines. `yes` is a word.
+pub(crate) fn only_document(text: &str, file: &Arc<PathBuf>) -> Option<Object> {
+    let mut documents = read_as(Dialect::Compose, text, file).ok()?.0;
+    documents.pop().filter(|_| documents.is_empty())
+}
+
 /// The documents of a text that is no manifest itself; none where it is no YAML.
 pub(in crate::manifest) fn documents(text: &str, file: &Arc<PathBuf>) -> Vec<Object> {
     read(text, file).map(|(documents, _)| documents).unwrap_or_default()

@@ -1,7 +1,10 @@
 //! `kubectl create` and `kubectl kustomize`: the real `kubectl` writes the objects, the target makes them.
 
-use super::{Call, Halt, Tag, apply, flags::Args};
-use crate::manifest::{ManifestSet, Object, kubectl};
+use super::{Call, Halt, Tag, apply, flags::Args, kinds, select};
+use crate::{
+    manifest::{ManifestSet, Object, Place, Workload, kubectl},
+    targets::{Capability, TargetError, Unsupported},
+};
 use std::process::Stdio;
 use tokio::process::Command;
 
@@ -10,14 +13,18 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     args.only("dry-run", &["client", "none"])?;
     let dry = args.one("dry-run") == Some("client");
     let from_files = args.one("filename").is_some();
-    if dry && !from_files {
+    if dry && !from_files && args.one("from").is_none() {
         return hand_on(call, args).await;
     }
     if dry || args.one("output").is_some() {
         let what = String::from("--dry-run or --output of kubectl create with this");
         return Err(Halt::NotCarriedOut { what, instead: String::from("--dry-run=client -o yaml works for objects from flags") });
     }
-    let objects = if from_files { apply::objects(call, &args).await? } else { from_flags(call, &args).await? };
+    let objects = match args.one("from") {
+        Some(source) => vec![from_cron_job(call, &args, source).await?],
+        None if from_files => apply::objects(call, &args).await?,
+        None => from_flags(call, &args).await?,
+    };
     for object in &objects {
         if call.target.get(&object.key()).await?.is_some() {
             let plural = apply::known(object).map_or_else(|_| apply::label(object), |(resource, _)| resource.plural());
@@ -25,10 +32,26 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         }
     }
     let applied = call.target.apply(&objects).await?;
+    // A wait for such a Job would time out, through no fault of the commands.
+    if let Some(without) = applied.without_program.first().filter(|_| args.one("from").is_some()) {
+        let reason = without.reason.clone().unwrap_or_else(|| "no program here stands for it".into());
+        return Err(TargetError::from(Unsupported { capability: Capability::Program(without.image.clone()), reason }).into());
+    }
     for object in &objects {
         call.line(format!("{} created", apply::label(object))).await?;
     }
     apply::say_remarks(call, applied).await
+}
+
+/// `kubectl create job NAME --from=cronjob/SOURCE`.
+async fn from_cron_job(call: &Call, args: &Args, source: &str) -> Result<Object, Halt> {
+    let ([what, name], Some((kind, source))) = (args.words.as_slice(), source.split_once('/')) else {
+        return Err(Halt::error("expected 'create job NAME --from=cronjob/NAME'"));
+    };
+    let resource = kinds::one(kind)?;
+    let cron_job = Object::made(select::live(call, resource, args.namespace(), source).await?.object, Place::default());
+    let workload = Workload::of(&cron_job).filter(|_| what == "job" && resource.kind == "CronJob");
+    Ok(workload.ok_or_else(|| Halt::error("--from makes a job of a cronjob, and nothing else"))?.as_job(name))
 }
 
 async fn from_flags(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {

@@ -119,7 +119,7 @@ verbs! {
     "apply" => apply::run, "filename|f= kustomize|k= recursive|R server-side force-conflicts field-manager=";
     "create" => create::run,
         "filename|f= output|o= dry-run recursive|R from-literal= from-file= from-env-file= type= cert= key= image= replicas= port= \
-         append-hash";
+         append-hash from=";
     "run" => run_pod::run,
         "image= rm stdin|i tty|t attach quiet|q command restart= env= labels|l= port= image-pull-policy= pod-running-timeout=";
     "label" => patch::label, "overwrite selector|l= all all-namespaces|A";

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     manifest::{json::labels, selector},
-    targets::ContainerRef,
+    targets::{ContainerRef, is_of},
 };
 use serde_json::Value;
 
@@ -27,6 +27,7 @@ pub(super) async fn pod(call: &Call, namespace: &str, word: &str) -> Result<Valu
     let mut pods = call.target.list("Pod", Some(namespace)).await?;
     pods.retain(|pod| match resource.kind {
         "Service" => selector::selects(wanted, labels(pod)),
+        "Job" => is_of(pod, &found.key()),
         _ => selector::matches(wanted, labels(pod)),
     });
     pods.sort_by_key(|pod| (!holds(pod, "Ready"), text(pod, "/status/phase") != "Running", name(pod).to_owned()));

@@ -98,7 +98,7 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
 
 /// The password in the manifests must not contain `change me`, `replace me` or `your password`, however they are spelt.
 /// Fix: Generate a password, and keep its Secret out of the repository.
-#[then("the password is no placeholder")]
+#[then("the password is not a placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> Step {
     let Source { secret, pointer, value, .. } = world.stage.password_source()?;
     let letters: String = value.to_lowercase().matches(char::is_alphabetic).collect();
@@ -147,8 +147,8 @@ impl World {
 
 /// The password must be a Secret that is mounted as a private file, and no readable copy of it may exist in the container.
 /// Fix: Write the password only to files that others cannot read: run `umask 077` first.
-#[then("the password lies in a file that others cannot read")]
-async fn the_password_lies_in_a_file(world: &mut World) -> Step {
+#[then("the password is in a file that other users cannot read")]
+async fn the_password_is_in_a_file(world: &mut World) -> Step {
     world.asks_one_workload()?;
     world.stage.password_is_mounted_privately()?;
     let (redis, object, container) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.redis_container().await?);

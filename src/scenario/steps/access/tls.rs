@@ -10,6 +10,7 @@ use crate::{
                 Stage,
                 variants::{access::TLS_SECRET, configure},
             },
+            words::unescaped,
         },
     },
     survival::traffic::{Answer, Endpoint, Verify, was_not_sent},
@@ -31,8 +32,8 @@ impl Stage {
 }
 
 /// Creates a self-signed certificate and its key as files with these names, for the commands of a later step.
-#[given(expr = "a certificate for Redis lies in {string}, and its key in {string}")]
-async fn a_certificate_lies_in(world: &mut World, certificate: String, key: String) -> Step {
+#[given(expr = "a certificate for Redis is in {string}, and its key in {string}")]
+async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> Step {
     world.stage.only_namespaces_are_there().await?;
     let folder = world.stage.evidence().folder().to_owned();
     let leaves = |file: &&String| world.stage.trust().is_confined() && (file.starts_with('/') || file.contains(".."));
@@ -75,15 +76,15 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
 }
 
 /// Applies the overlay `tls` without a CA certificate, which the Secret does not contain.
-#[when("TLS is turned on with what that Secret holds")]
+#[when("TLS is turned on without a CA certificate")]
 async fn tls_is_turned_on_with_that_secret(world: &mut World) -> Step {
     world.stage.apply_changed("tls", |_, set| configure(set, &[("tls-ca-cert-file", "")])).await
 }
 
 /// Redis must stop, and its log must contain this text.
-#[then(expr = "Redis does not start, and says {string}")]
-async fn redis_does_not_start_and_says(world: &mut World, words: String) -> Step {
-    world.redis_ends_with(&words).await
+#[then(expr = "Redis does not start, and logs {string}")]
+async fn redis_does_not_start_and_logs(world: &mut World, words: String) -> Step {
+    world.redis_ends_with(&unescaped(&words)).await
 }
 
 /// The listening ports in `/proc/net/tcp` and `/proc/net/tcp6`.

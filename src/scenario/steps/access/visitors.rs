@@ -187,7 +187,7 @@ impl World {
 /// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep Redis from connecting to it.
 /// Fix without a policy: Add a NetworkPolicy for Redis with `Egress`, and rules only for DNS and the Redis pods.
 /// Fix otherwise: Limit the egress of the Redis pods to DNS and each other, in every policy that selects them.
-#[then(expr = "no Redis pod reaches one of {string} with the label {string}")]
+#[then(expr = "no Redis pod reaches a pod in namespace {string} with the label {string}")]
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
     let visitor = world.stage.visitor(&peer).await?;

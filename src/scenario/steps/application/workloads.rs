@@ -9,7 +9,10 @@ use crate::{
             names,
         },
     },
-    survival::fault::{Deletion, delete_pod, kill_container},
+    survival::{
+        fault::{Deletion, delete_pod, kill_container},
+        run::FaultKind,
+    },
     targets::{ContainerRef, Kill, status::ContainerStatus},
 };
 use cucumber::{given, then, when};
@@ -32,8 +35,10 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
     let (workload, _) = names::workload(&set, &name)?;
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
-    world.a_fault_begins(&format!("{name} is restarted"));
-    try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder))).await?;
+    if !hits_redis(world, &workload, None, FaultKind::Delete).await? {
+        world.a_fault_begins(&format!("{name} is restarted"));
+        try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder))).await?;
+    }
     if workload.object.kind() == "Pod" {
         target.apply(std::slice::from_ref(workload.object)).await?;
     }
@@ -47,15 +52,29 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let (workload, container) = names::workload(&set, &name)?;
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
     let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
-    world.a_fault_begins(&format!("{name} is killed"));
-    try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
+    if !hits_redis(world, &workload, Some(container), FaultKind::Kill).await? {
+        world.a_fault_begins(&format!("{name} is killed"));
+        try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
+    }
     replaced(world, &workload, &old, |before, now| restarts(now, container) > restarts(before, container)).await
 }
 
+/// Lets the run inject the fault if it hits its Redis or Sentinels, so that the rules know why they restart.
+async fn hits_redis(world: &mut World, workload: &Workload<'_>, container: Option<&str>, kind: FaultKind) -> Step<bool> {
+    let Some(run) = world.engine.run.clone() else { return Ok(false) };
+    let (mut victims, key) = (run.poll().await?.members, workload.object.key().to_string());
+    victims.retain(|member| member.workload == key && !member.terminating && container.is_none_or(|name| name == member.container));
+    if victims.is_empty() {
+        return world.age_writes(&run).await.map(|()| false);
+    }
+    drop(run);
+    world.inject_with(Some(kind.event()), async |run| Ok(Box::pin(run.inject_fault(kind, &victims)).await?)).await.map(|()| true)
+}
+
 /// The first time that a step names a workload: scales it up if it has no replicas, and waits until it is ready.
-pub(super) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
+pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
     let key = workload.object.key();
-    if !world.applications.started.insert(key.clone()) {
+    if world.fault.stopped.contains_key(&key) || !world.applications.started.insert(key.clone()) {
         return Ok(());
     }
     world.stage.has_a_program(&key, &key.name)?;
@@ -70,7 +89,7 @@ pub(super) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
 }
 
 /// The pods of a workload, at least one. They need not be ready any more: Redis may be down on purpose.
-pub(super) async fn running(world: &mut World, workload: &Workload<'_>) -> Step<Vec<Value>> {
+pub(in crate::scenario::steps) async fn running(world: &mut World, workload: &Workload<'_>) -> Step<Vec<Value>> {
     start(world, workload).await?;
     let key = workload.object.key();
     let mut pods = pods_of(world.stage.target().await?.as_ref(), &key).await?;

@@ -52,7 +52,7 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
 /// Tries to evict each of the other Redis pods. The PodDisruptionBudget must refuse every attempt.
 /// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
 /// Fix otherwise: Make `maxUnavailable: 1` the only limit of the `PodDisruptionBudget`.
-#[then("no other Redis may be evicted while it is away")]
+#[then("the eviction of a second Redis is refused")]
 async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     let first = last_victim(world.run().await?.as_ref())?.pod;

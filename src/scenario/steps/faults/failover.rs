@@ -176,8 +176,8 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 /// Most Sentinels must name a new master in time, by their settings. A master that is back before they miss it tests nothing: use `stopped`.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 /// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
-#[given("another Redis is master within the time that the Sentinels' settings give")]
-#[then("another Redis is master within the time that the Sentinels' settings give")]
+#[given("another Redis is master within the time that the Sentinel settings allow")]
+#[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> Step {
     world.await_any_master().await?;
     let run = world.run().await?;
@@ -189,7 +189,7 @@ async fn another_is_master(world: &mut World) -> Step {
 /// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds` and stays master.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 /// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
-#[then("there is a master again within the time that the Sentinels' settings give")]
+#[then("there is a master again within the time that the Sentinel settings allow")]
 async fn there_is_a_master_again(world: &mut World) -> Step {
     world.await_any_master().await
 }
@@ -213,7 +213,7 @@ async fn the_same_stays_master(world: &mut World) -> Step {
 }
 
 /// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets it continue.
-#[when("the master stands still for half of the time after which it counts as down")]
+#[when("the master is frozen for half of down-after-milliseconds")]
 async fn the_master_stands_still(world: &mut World) -> Step {
     let half = (world.down_after().await? / 2).max(USUAL_PAUSE);
     world.inject(Victim::Master, FaultKind::Freeze).await?;
@@ -246,7 +246,7 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.
 /// Fix: Send clients to the master that the Sentinels name.
 /// Fix with `min-replicas-to-write`: After a failover there is one replica less, and it must still meet `min-replicas-to-write`.
-#[then("clients write to it again within that time")]
+#[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
     let (limit, run) = (world.failover_limit().await?, world.run().await?);
     world.clients_follow(&run).await?;
@@ -257,7 +257,7 @@ async fn clients_write_again(world: &mut World) -> Step {
 /// Fix without a script that asks the Sentinels: Let a Redis that starts ask the Sentinels for the master.
 /// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`.
 /// Fix otherwise: Lower `min-replicas-max-lag`, and let clients confirm their writes with `WAIT`.
-#[then("nothing is lost that the new master acknowledged")]
+#[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let run = world.run().await?;
     world.clients_follow(&run).await?;
@@ -295,7 +295,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 /// The old master must rejoin as a replica, without being master again in between, and hold every acknowledged write.
 /// Fix without a script that asks the Sentinels: At each start, follow the master that `SENTINEL get-master-addr-by-name` names.
 /// Fix otherwise: Let the start script wait for the Sentinels' answer and follow it in every pod, also in the first.
-#[then("the old master comes back as a replica and has what clients wrote")]
+#[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
     let (ledger, run) = (world.ledger().await?, world.agreed().await?);
     let (old, seen) = (old_master(&run)?.pod, roles_over_time(&run).await?);

@@ -2,14 +2,17 @@
 
 mod eviction;
 mod failover;
+mod long_bound;
 mod node;
 mod partition;
 mod placement;
 mod probes;
 mod rollout;
+mod workload;
 
 use crate::{
-    manifest::Place,
+    manifest::{ObjectKey, Place},
+    plan::spec::role,
     scenario::steps::{Failure, Step, World, survival::unless_stalled, words},
     survival,
     survival::{
@@ -18,12 +21,14 @@ use crate::{
     },
     verdicts::history::{Event, EventKind, Limit, Span},
 };
-use cucumber::{then, when};
+use cucumber::{gherkin::StepType, given, then, when};
 pub(super) use failover::RECONNECT;
-pub(super) use node::the_node_is_drained;
-pub(super) use rollout::redis_is_rolled_out;
+pub(super) use long_bound::{Persistence, REAL_TIME};
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 /// What was broken and healed in this scenario.
 #[derive(Debug, Default)]
@@ -38,6 +43,8 @@ pub(crate) struct Timeline {
     promoted: Option<String>,
     /// How many faults of the run are among the events.
     recorded: usize,
+    /// The applications that are stopped, each with the replicas that it had.
+    pub(super) stopped: BTreeMap<ObjectKey, u64>,
 }
 
 impl From<FaultError> for Failure {
@@ -100,9 +107,17 @@ impl World {
     pub(super) async fn heal(&mut self) -> Step {
         let run = self.run().await?;
         self.a_fault_is_healed("the fault is healed");
-        Box::pin(run.heal()).await?;
+        if self.fault.stopped.is_empty() || run.has_lasting_fault() {
+            Box::pin(run.heal()).await?;
+        }
         self.fault.began = Some(Instant::now());
-        Ok(())
+        self.start_stopped_workloads().await
+    }
+
+    /// The index of the last `When` step before this one. A plain wait does nothing to Redis, and is none.
+    pub(super) fn last_action(&self) -> Option<usize> {
+        let is_wait = |text: &str| text.strip_suffix(" have passed").is_some_and(|time| time.parse::<words::Duration>().is_ok());
+        self.stage.case.scenario.steps[..self.step].iter().rposition(|step| role(step) == StepType::When && !is_wait(&step.value))
     }
 
     /// Adds the run's new faults to the timeline.
@@ -188,7 +203,19 @@ async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
     Ok(world.run().await?.pass(time.0).await?)
 }
 
-/// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods and nodes come back.
+/// Waits in real time, for example until a key has expired.
+#[given(expr = "{duration} have passed")]
+#[when(expr = "{duration} have passed")]
+async fn time_has_passed(world: &mut World, time: words::Duration) -> Step {
+    match &world.engine.run {
+        // The run keeps its clients on the master meanwhile.
+        Some(run) => run.pass(time.0).await?,
+        None => crate::base::wait::pause(time.0).await,
+    }
+    Ok(())
+}
+
+/// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods, workloads and nodes come back.
 #[when("the fault is healed")]
 async fn the_fault_is_healed(world: &mut World) -> Step {
     world.heal().await

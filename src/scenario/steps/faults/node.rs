@@ -31,7 +31,7 @@ async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> Step {
 
 /// Evicts the node's pods as `kubectl drain` does. It takes no pods until the fault is healed.
 #[when(expr = "the node of {victim} is drained")]
-pub(in crate::scenario::steps) async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
+async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
     if world.stage.redis().map(|redis| redis.workload.kind == "DaemonSet" || redis.of_compose)? {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
@@ -41,7 +41,7 @@ pub(in crate::scenario::steps) async fn the_node_is_drained(world: &mut World, v
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
 /// Unsafe fix without a persistent volume: Keep the data directory on a claim.
 /// Fix otherwise: Correct the document: this volume is not bound to one node.
-#[then("the replacement is Pending, and the event tells that its volume is on another node")]
+#[then("the new pod is Pending because its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);
     let old = last_victim(&run)?;

@@ -60,7 +60,7 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 /// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`. This needs two replicas.
 /// Fix with `min-replicas-max-lag 0`: Set `min-replicas-max-lag` to a few seconds.
 /// Fix otherwise: Give every Redis the same `min-replicas-to-write` and `min-replicas-max-lag`.
-#[then("it stops acknowledging within the lag that it allows its replicas")]
+#[then("the isolated master refuses writes after min-replicas-max-lag")]
 async fn it_stops_acknowledging(world: &mut World) -> Step {
     let (run, began) = (world.run().await?, world.fault_began()?);
     let old = old_master(&run)?;
@@ -85,7 +85,7 @@ async fn it_stops_acknowledging(world: &mut World) -> Step {
 /// Looks back at the whole failover. Fails if two masters accepted writes at the same time for longer than this.
 /// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a `min-replicas-max-lag` of less than {1} seconds.
 /// Fix otherwise: Set `min-replicas-max-lag` to a shorter time, above 0.
-#[then(expr = "never were two masters writable for longer than {int} seconds")]
+#[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
     let seen = roles_over_time(world.run().await?.as_ref()).await?;
     if seen.masters().len() < 2 {
@@ -101,5 +101,14 @@ async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
         return Err(Failure::violated(words).pointing_to(world.stage.place_of_setting(&["min-replicas-max-lag", "min-replicas-to-write"])));
     }
     world.stage.note(words);
+    Ok(())
+}
+
+/// Heals the faults of the network only. A pod that is frozen or stopped stays so.
+#[when("the network partition is healed")]
+async fn the_partition_is_healed(world: &mut World) -> Step {
+    world.a_fault_is_healed("the network partition is healed");
+    world.run().await?.heal_links().await?;
+    world.fault.began = Some(Instant::now());
     Ok(())
 }

@@ -71,7 +71,7 @@ async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
 }
 
 /// Closes all other nodes for new pods, as `kubectl cordon` does. Running pods stay where they are.
-#[when(expr = "only {int} nodes take pods")]
+#[when(expr = "only {int} nodes are schedulable")]
 async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
     let target = world.stage.target().await?;
     target.capability(Capability::Nodes(u32::try_from(count).unwrap_or(u32::MAX) + 1)).await?;
@@ -85,7 +85,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
 }
 
 /// Reopens the nodes that an earlier step closed, as `kubectl uncordon` does.
-#[when("every node takes pods again")]
+#[when("every node is schedulable again")]
 async fn every_node_takes_pods(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     for node in std::mem::take(&mut world.data.cordoned) {
@@ -98,7 +98,7 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 /// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
 /// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
 /// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
-#[then("a Redis waits for a node of its own")]
+#[then("a Redis pod is Pending because of its anti-affinity")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
     let waits = world.await_pending(&["anti-affinity", "topology spread"]).await;
     waits.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
@@ -205,7 +205,7 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
 
 /// Compares the claims with those of an earlier check. A new claim with the same name does not count.
 /// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates`, and not on an ephemeral volume.
-#[then("each Redis has the claim that it had")]
+#[then("each Redis has the same claim as before")]
 async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
     world.premise_of_change();
     let (redis, target) = (world.stage.redis()?, world.stage.target().await?);

@@ -56,7 +56,7 @@ fn with_slack(limit: Duration) -> Duration {
 /// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of `readinessProbe`.
 /// Fix without `/readinessProbe`: Give Redis a `readinessProbe` that logs in, sends a command, and fails unless Redis can serve its clients.
 /// Fix otherwise: Let the `readinessProbe` fail whenever Redis does not answer a command.
-#[then("it leaves the Service within the time that its readiness probe gives")]
+#[then("the pod leaves the Service within the time that its readiness probe allows")]
 async fn it_leaves_the_service(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
         let failure = Failure::violated("there is no readiness probe, so that a frozen Redis is still in the Service");
@@ -104,7 +104,7 @@ fn grace_of(world: &World, probe: &str) -> Step<Duration> {
 /// Kubernetes must restart the container in time. The limit follows from `livenessProbe` and `terminationGracePeriodSeconds`.
 /// Fix without `/livenessProbe`: Give Redis a `livenessProbe` that runs `redis-cli ping` and fails without an answer.
 /// Fix otherwise: Let the `livenessProbe` fail whenever Redis does not answer a command.
-#[then("it is restarted within the time that its liveness probe and grace period give")]
+#[then("the container is restarted within the time that its liveness probe and grace period allow")]
 async fn it_is_restarted(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "livenessProbe")? else {
         let failure = Failure::violated("there is no liveness probe, so that nothing restarts a frozen Redis");
@@ -135,6 +135,16 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
         return Err(Failure::violated(format!("{} was restarted", victim.pod)).pointing_to(world.stage.place_of_field("/livenessProbe")));
     }
     Ok(())
+}
+
+/// Waits until Redis is ready after a restart. The limit follows from its probes and `terminationGracePeriodSeconds`.
+/// Fix: Check the pod's events and log in the evidence, and correct what holds it back.
+#[then("Redis is ready within the time that its probes and grace period allow")]
+async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
+    world.premise_of_change();
+    // The kubelet waits 10 s before it restarts a container that has crashed before.
+    let limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
+    world.is_ready_within(limit, "the probes and grace period of its manifests").await
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use cucumber::{then, when};
 
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.
 #[when("Redis is rolled out")]
-pub(in crate::scenario::steps) async fn redis_is_rolled_out(world: &mut World) -> Step {
+async fn redis_is_rolled_out(world: &mut World) -> Step {
     world.steady_run().await?;
     let injected = world.inject_event(Event::Rollout).await;
     let stuck = world.run().await?.observation.borrow().stuck_rollout.clone();
@@ -24,7 +24,7 @@ pub(in crate::scenario::steps) async fn redis_is_rolled_out(world: &mut World) -
 /// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or `loglevel warning`, a short overlap can be missed.
 /// Fix with a rolling update: Set `strategy.type` to `Recreate`.
 /// Unsafe fix with replicas: Set `replicas: 1`.
-#[then("never did two Redis serve at once")]
+#[then("no two Redis served at the same time")]
 async fn never_did_two_redis_serve(world: &mut World) -> Step {
     let run = world.run().await?;
     if !run.has_faults() {

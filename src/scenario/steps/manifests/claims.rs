@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::Look,
-    manifest::{Object, ObjectKey, Quantity, json, pointer},
+    manifest::{Object, ObjectKey, Quantity, json},
     scenario::steps::{
         Failure, Step, World,
         stage::{live::last_event, variants::persist_literally},
@@ -15,7 +15,6 @@ use std::time::Duration;
 
 /// The scheduler takes up again after five minutes at the latest what it has put aside; then a volume is made.
 const SCHEDULER: Duration = Duration::from_secs(5 * 60 + 60);
-const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 fn claim_key(namespace: &str, name: &str) -> ObjectKey {
     ObjectKey { kind: "PersistentVolumeClaim".into(), namespace: namespace.into(), name: name.into() }
@@ -32,38 +31,6 @@ fn missing(world: &World, key: &ObjectKey) -> Failure {
     match world.stage.redis() {
         Ok(_) => Failure::violated(format!("there is no {key} in the manifests")).pointing_to(world.stage.place_of_data()),
         Err(without_redis) => without_redis,
-    }
-}
-
-/// Compares the requested storage in the manifests with this size. `10240Mi` counts as `10Gi`.
-/// Unsafe fix: Give the claim {2}/{1} `storage: {3}`.
-#[then(expr = "the claim {string} in namespace {string} asks for {string}")]
-async fn the_claim_asks_for(world: &mut World, name: String, namespace: String, size: String) -> Step {
-    super::quantity_is(&claim(world, &namespace, &name)?, "/spec/resources/requests/storage", &size, "the claim asks for")
-}
-
-/// The claim's `accessModes` in the manifests must contain this mode and no other, such as `ReadWriteOnce`.
-/// Unsafe fix: Give the claim {2}/{1} `accessModes: [{3}]`.
-#[then(expr = "the claim {string} in namespace {string} has the only access mode {string}")]
-async fn the_claim_has_the_only_mode(world: &mut World, name: String, namespace: String, mode: String) -> Step {
-    let claim = claim(world, &namespace, &name)?;
-    let modes: Vec<&str> = json::list(&claim.json, "/spec/accessModes").iter().filter_map(Value::as_str).collect();
-    if modes == [mode] {
-        return Ok(());
-    }
-    Err(Failure::violated_at(claim.place_of("/spec/accessModes"), format!("its access modes are {}", modes.join(", "))))
-}
-
-/// The manifests must leave `storageClassName` out, so that the cluster's default class is used.
-/// Unsafe fix: Define the claim {2}/{1} without a storage class.
-#[then(expr = "the claim {string} in namespace {string} names no storage class")]
-async fn the_claim_names_no_class(world: &mut World, name: String, namespace: String) -> Step {
-    let claim = claim(world, &namespace, &name)?;
-    // API servers still read the annotation, which is older than the field.
-    let fields = [pointer::join("/metadata/annotations", CLASS_ANNOTATION), "/spec/storageClassName".into()];
-    match fields.iter().find_map(|field| Some((field, claim.str_at(field)?))) {
-        Some((field, class)) => Err(Failure::violated_at(claim.place_of(field), format!("it names the class {class}"))),
-        None => Ok(()),
     }
 }
 
@@ -220,7 +187,7 @@ pub(in crate::scenario::steps) struct Growth {
 
 /// After a patch of the claim: the volume must grow, or the cluster must say that its storage class cannot grow.
 /// Fix: Set `allowVolumeExpansion` only on a storage class whose provisioner can resize volumes.
-#[then("it has grown, or the patch was refused with a reason")]
+#[then("the volume has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     let growth = world.data.growth.take().ok_or_else(|| Failure::broken("no claim was patched by an earlier step"))?;
     if let Some(reason) = growth.refusal {
@@ -245,7 +212,7 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Applies the overlay with this name from the folder `overlays`, or derives it from the manifests, and waits until Redis is ready.
+/// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it, and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
     the_variant_is_applied(world, variant).await?;
@@ -253,7 +220,7 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
     world.confirm_variant().await
 }
 
-/// Applies the overlay with this name from the manifests' folder `overlays`, without waiting for Redis.
+/// Applies this variant of the config file, or an overlay, also over a running deployment. It does not wait for Redis.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
     let set = world.stage.take_set(&variant).await?;

@@ -68,8 +68,8 @@ async fn new_volumes_belong_to_root(world: &mut World) -> Step {
 }
 
 /// Requires a target that runs containers as the user in `runAsUser`. Elsewhere the scenario counts as not tested.
-#[given("users are kept apart")]
-async fn users_are_kept_apart(world: &mut World) -> Step {
+#[given("runAsUser is enforced")]
+async fn run_as_user_is_enforced(world: &mut World) -> Step {
     Ok(world.stage.target().await?.capability(Capability::RunAsUser).await?)
 }
 

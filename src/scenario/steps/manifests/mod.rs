@@ -9,7 +9,7 @@ mod secrets;
 
 use crate::{
     manifest::{ImageRef, ManifestSet, Object, ObjectKey, Quantity, Workload, roles::Volume},
-    scenario::steps::{Failure, Step, World, stage::workload::Redis},
+    scenario::steps::{Failure, Step, World, stage::workload::Redis, words::unescaped},
 };
 use cucumber::then;
 use serde_json::Value;
@@ -161,10 +161,10 @@ async fn redis_is_limited_to(world: &mut World, cpu: String, memory: String) -> 
 
 /// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.
 /// Fix: Let `{1}Probe` run `{2}` with `initialDelaySeconds: {3}`, `periodSeconds: {4}` and `timeoutSeconds: {5}`.
-#[then(expr = "the {word} probe runs {string} after {int}, each {int} and for at most {int} seconds")]
+#[then(expr = "the {word} probe runs {string} with a delay of {int}, a period of {int} and a timeout of {int} seconds")]
 async fn the_probe_runs(world: &mut World, probe: String, command: String, delay: i64, period: i64, timeout: i64) -> Step {
     let (workload, redis) = redis(world)?;
-    let pointer = format!("{}/{probe}Probe", redis.container_pointer());
+    let (pointer, command) = (format!("{}/{probe}Probe", redis.container_pointer()), unescaped(&command));
     let Some(found) = workload.json.pointer(&pointer) else {
         return Err(Failure::violated_at(workload.place_of(&pointer), format!("there is no {probe} probe")));
     };

@@ -51,7 +51,7 @@ impl Stage {
 
 /// Waits until every pod starts its containers. Fails if a ServiceAccount, ConfigMap or Secret is missing.
 /// Fix: Add the missing object to the resources, or correct the name by which the pod refers to it.
-#[then("every pod has the account and the configuration that it asks for")]
+#[then("every pod has its ServiceAccount, ConfigMaps and Secrets")]
 async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     let set = world.stage.set()?;
     let applied = world.stage.applied()?.clone();

@@ -1,12 +1,16 @@
 //! Every phrase that a feature may use, as a person would write it, with what it does.
 
 mod hint;
+mod inspect;
 mod topics;
 
 use crate::{
     manifest::Place,
-    plan::built_in::BuiltIns,
-    scenario::steps::{Failure, Step, World, words::PARAMETERS},
+    plan::{
+        built_in::BuiltIns,
+        spec::definitions::{self, Definition},
+    },
+    scenario::steps::{Failure, Step, World, codegen::PATTERNS},
     verdicts::finding::Fix,
 };
 use cucumber::{
@@ -17,6 +21,7 @@ use cucumber::{
     gherkin,
 };
 pub(crate) use hint::nearest;
+pub(crate) use inspect::inspect;
 use std::{path::PathBuf, sync::Arc};
 
 /// The doc comments of step functions, with file and line of their attributes.
@@ -37,10 +42,9 @@ pub struct Phrase {
     pub place: Place,
 }
 
-#[cfg(test)]
 impl Phrase {
     /// Whether it is one of the steps that the manual teaches.
-    pub(crate) fn is_of_vocabulary(&self) -> bool {
+    pub(crate) fn is_general(&self) -> bool {
         topics::all(BuiltIns::default()).take(topics::VOCABULARY).any(|(title, _)| title == self.topic)
     }
 }
@@ -52,7 +56,18 @@ pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
         .chain(of::<<World as WorldInventory>::Then>(built_ins, "Then", 2))
         .collect();
     all.sort_by_cached_key(|(order, phrase)| (*order, phrase.place.clone()));
-    all.into_iter().map(|(_, phrase)| phrase).collect()
+    all.into_iter().map(|(_, phrase)| phrase).chain(definitions::built_in().iter().map(alias)).collect()
+}
+
+fn alias(definition: &'static Definition) -> Phrase {
+    let Definition { expression, explanation, place, keywords, .. } = definition;
+    Phrase {
+        keyword: keywords[0],
+        expression: expression.clone(),
+        explanation: split(explanation).0,
+        topic: topics::ALIASES.0,
+        place: place.clone(),
+    }
 }
 
 /// The phrases with one keyword, and for each the order of its topic, its keyword and its part of the topic.
@@ -87,11 +102,12 @@ fn readable(pattern: &str) -> String {
         let string = format!(r#"(?:"(?P<__{parameter}_0>[^"\\]*(?:\\.[^"\\]*)*)"|'(?P<__{parameter}_1>[^'\\]*(?:\\.[^'\\]*)*)')"#);
         text = text.replace(&string, "{string}");
     }
-    for (pattern, name) in [(r"((?:-?\d+)|(?:\d+))", "{int}"), (r"([^\s]+)", "{word}"), ("(.*)", "{}")] {
-        text = text.replace(pattern, name);
-    }
-    for (name, pattern) in PARAMETERS {
+    for (name, pattern) in PATTERNS.iter() {
         text = text.replace(&format!("({pattern})"), &format!("{{{name}}}"));
+    }
+    let float = r"([+-]?(?:inf|NaN|(?:\d+|\d+\.\d*|\d*\.\d+)(?:[eE][+-]?\d+)?))";
+    for (pattern, name) in [(r"((?:-?\d+)|(?:\d+))", "{int}"), (float, "{float}"), (r"([^\s]+)", "{word}"), ("(.*)", "{}")] {
+        text = text.replace(pattern, name);
     }
     text.replace(r"\-", "-")
 }

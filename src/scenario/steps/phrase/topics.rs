@@ -7,8 +7,17 @@ use std::path::Path;
 static GENERAL: &[Topic] = &[
     (
         "Start",
-        &["Redis runs", "Redis {string} runs", "Redis runs with these settings", "Redis runs from the variant {string}", "the manifests"],
+        &[
+            "Redis runs",
+            "Redis {string} runs",
+            "Redis runs with these settings",
+            "Redis runs from the variant {string}",
+            "the manifests",
+            "the manifests of the variant {string}",
+        ],
     ),
+    ("Requests", &["requests/mod.rs"]),
+    ("Checks", &["requests/check.rs", "there is no finding {string}", "recommendations.rs"]),
     (
         "Data",
         &[
@@ -30,6 +39,7 @@ static GENERAL: &[Topic] = &[
             "the fault is healed",
             "Redis is rolled out",
             "{string} happens to it",
+            "{duration} have passed",
         ],
     ),
     (
@@ -41,21 +51,27 @@ static GENERAL: &[Topic] = &[
             "the master stays the same for {duration}",
         ],
     ),
-    ("Checks", &["checks.rs", "recommendations.rs"]),
     (
         "Your application",
         &[
             "every application reaches Redis",
             "Redis is used as a {use}",
             "application/workloads.rs",
+            "faults/workload.rs",
             "the workload {string} listens again within {duration}",
-            "{word} {string} is sent to the Service {string}",
-            "the command {string} is run in the workload {string}",
-            "the answer is a success",
-            "the answer contains {string}",
         ],
     ),
-    ("More about your application", &["Redis comes back empty", "survival/workers.rs", "application/"]),
+    (
+        "Alerts",
+        &[
+            "the metric {string} is {float}",
+            "the metric {string} rises by {float} every {duration}",
+            "the alert {string} fires within {duration}",
+            "the alert {string} does not fire within {duration}",
+            "no alert fires",
+        ],
+    ),
+    ("More about your application", &["Redis comes back empty", "survival/workers.rs"]),
     (
         "More ways to start Redis",
         &[
@@ -71,12 +87,12 @@ static GENERAL: &[Topic] = &[
     ("Rollouts, nodes and evictions", &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "faults/placement.rs"]),
     (
         "Probes and outages",
-        &["Redis is away", "Redis is there again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],
+        &["Redis is scaled to zero", "Redis is scaled up again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],
     ),
     ("Master, replicas and Sentinels", &["redis/sentinels.rs"]),
     ("Failover", &["faults/failover.rs"]),
     ("Network faults between Redis and Sentinels", &["faults/partition.rs"]),
-    ("The running Redis: settings, files and process", &["users are kept apart", "redis/mod.rs"]),
+    ("The running Redis: settings, files and process", &["runAsUser is enforced", "checks.rs", "redis/mod.rs"]),
     ("Memory and configuration", &["memory limits are enforced", "redis/memory.rs", "redis/settings.rs"]),
     (
         "Volume claims and storage classes",
@@ -85,7 +101,7 @@ static GENERAL: &[Topic] = &[
             "manifests/claims.rs",
             "the Redis pod waits for its claim",
             "each Redis has a claim of its own for {string} in the class {string}",
-            "each Redis has the claim that it had",
+            "each Redis has the same claim as before",
         ],
     ),
     (
@@ -97,15 +113,15 @@ static GENERAL: &[Topic] = &[
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
 ];
 
+pub(super) const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
+
 /// The general topics, those of the built-in systems, and the aliases.
 pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
-    const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
     GENERAL.iter().chain(built_ins.systems().flat_map(|system| system.topics)).copied().chain([ALIASES])
 }
 
 /// The first topics are the vocabulary.
-#[cfg(test)]
-pub(super) const VOCABULARY: usize = 6;
+pub(super) const VOCABULARY: usize = 8;
 
 /// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics where it has none.
 pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> (usize, usize) {

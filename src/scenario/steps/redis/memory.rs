@@ -224,7 +224,7 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
 /// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one value.
 /// Unsafe fix without `maxmemory`: Set `maxmemory`.
 /// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
-#[then("used memory stays within maxmemory and one write")]
+#[then("used memory exceeds maxmemory by at most one value")]
 async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
     world.premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
     let endpoint = world.first_master().await?.endpoint;
@@ -351,7 +351,7 @@ async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>
 /// Redis must have survived the full memory and 64 MB of unread replies without an OOM kill.
 /// Unsafe fix without `maxmemory`: Set `maxmemory` to at most two thirds of the memory limit.
 /// Fix otherwise: Raise the memory limit, or lower `maxmemory`.
-#[then("Redis was not killed for memory")]
+#[then("Redis was not OOM-killed")]
 async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
     let limit = format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
     world.premise(Premise::AtLeastOne("memory limit"), world.stage.redis_object()?.at(&limit).is_some());
@@ -371,7 +371,7 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
 }
 
 /// Adds a line to the report: how many MB of unread replies it took until Redis was killed, if it was.
-#[then("it is told how much more it takes until Redis is killed")]
+#[then("the report shows how many MB of unread replies get Redis OOM-killed")]
 async fn it_is_told_when_redis_dies(world: &mut World) -> Step {
     let note = match &pressure(world)?.death {
         Some(death) if death.reason == "OOMKilled" => format!("killed for memory {} over a full, fragmented store", death.when()),

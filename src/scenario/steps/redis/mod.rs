@@ -14,11 +14,7 @@ use crate::{
         Failure, Step, World,
         stage::{live::volume_at, names},
     },
-    survival::{
-        replies,
-        traffic::{Answer, Endpoint},
-        wordings::Logged,
-    },
+    survival::{replies, traffic::Endpoint, wordings::Logged},
     targets::Target,
     verdicts::REFUTED,
 };
@@ -46,18 +42,14 @@ impl World {
     /// One setting of the first master. Other masters count as not asked.
     pub(super) async fn setting(&mut self, name: &str) -> Step<String> {
         let master = self.first_master().await?;
-        self.setting_of(&master.endpoint, name).await
+        self.setting_of(&master, name).await?.ok_or_else(|| no_setting(name))
     }
 
-    async fn setting_of(&mut self, endpoint: &Endpoint, name: &str) -> Step<String> {
-        self.setting_if_known(endpoint, name).await?.ok_or_else(|| Failure::violated(format!("Redis knows no setting {name}")))
-    }
-
-    /// Fails with every master whose setting does not fit. `wanted` ends the message.
-    async fn each_master_has(&mut self, name: &str, wanted: &str, fits: impl Fn(&str) -> bool) -> Step {
+    /// Fails with every master whose setting does not fit.
+    async fn each_master_has(&mut self, name: &str, fits: impl Fn(&str) -> bool) -> Step {
         let (masters, mut seen, mut places) = (self.every_master().await?, Vec::new(), Vec::new());
         for master in &masters {
-            let value = self.setting_of(&master.endpoint, name).await?;
+            let value = self.setting_of(master, name).await?.ok_or_else(|| no_setting(name))?;
             if !fits(&value) {
                 seen.push(format!("{value:?}{}", master.among(&masters)));
                 places.push(master.place_of_setting(name));
@@ -66,26 +58,12 @@ impl World {
         if seen.is_empty() {
             return Ok(());
         }
-        Err(Failure::violated(format!("{name} is {}{wanted}", seen.join(", "))).pointing_to(places.first().cloned()).standing_at(places))
+        Err(Failure::violated(format!("{name} is {}", seen.join(", "))).pointing_to(places.first().cloned()).standing_at(places))
     }
+}
 
-    /// `None` where its version has no setting of that name.
-    async fn setting_if_known(&mut self, endpoint: &Endpoint, name: &str) -> Step<Option<String>> {
-        let reply = self.reply(endpoint, &["CONFIG", "GET", name]).await;
-        let answer = match reply.map_err(|failure| failure.undecided_if(Some(format!("the value of {name} is unknown"))))?.answer {
-            Answer::Value(value) => value.to_json(),
-            // The setting may be right or wrong.
-            Answer::Refused(reason) => {
-                return Err(Failure::broken(format!("the value of {name} is unknown, since CONFIG GET is refused: {reason}")));
-            }
-            Answer::Unknown(reason) => return Err(Failure::violated(format!("CONFIG GET {name} gets no answer: {reason}"))),
-        };
-        match answer.as_array().map(Vec::as_slice) {
-            Some([]) => Ok(None),
-            Some([_, Value::String(value)]) => Ok(Some(value.clone())),
-            _ => Err(Failure::violated(format!("Redis answers CONFIG GET {name} with something else than its value"))),
-        }
-    }
+fn no_setting(name: &str) -> Failure {
+    Failure::violated(format!("Redis knows no setting {name}"))
 }
 
 /// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
@@ -100,9 +78,7 @@ pub(super) async fn redis_runs(world: &mut World) -> Step {
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> Step {
     let (set, roles) = (world.stage.take_set(".").await?, world.stage.roles()?);
-    let mut workloads: Vec<_> = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
-    workloads.dedup_by_key(|workload| workload.key());
-    let chosen = names::only("Redis", &name, &workloads)?.key();
+    let chosen = names::redis(&set, &roles, &name)?.key();
     world.stage.case.redis = roles.redis.iter().position(|redis| redis.server.id.workload == chosen);
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
@@ -131,16 +107,9 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Compares a setting of each running master, such as `appendonly`, with this value.
-/// Unsafe fix: Set `{1} "{2}"`.
-#[then(expr = "Redis answers CONFIG GET {string} with {string}")]
-async fn redis_answers_config_get(world: &mut World, name: String, expected: String) -> Step {
-    world.each_master_has(&name, &format!(" and not {expected:?}"), |value| value == expected).await
-}
-
 /// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim there.
 /// Unsafe fix: Set `dir` to the path at which the claim {1} is mounted.
-#[then(expr = "the directory in which Redis saves lies on the claim {string}")]
+#[then(expr = "the data directory of the running Redis is on the claim {string}")]
 async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
     on_claim(world, &directory, &claim).await
@@ -161,7 +130,7 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
 /// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
 /// Unsafe fix without the claim {1}: Mount the claim {1} at the directory that `dir` names.
 /// Unsafe fix otherwise: Keep `dir` and `appenddirname` on the claim {1}, with no other volume below them.
-#[then(expr = "the append-only files lie on the claim {string} and hold bytes")]
+#[then(expr = "the append-only files are on the claim {string} and are not empty")]
 async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
     let folder = world.setting("appenddirname").await?;
@@ -189,7 +158,7 @@ struct Listing {
 async fn data_directories(world: &mut World) -> Step<Vec<Listing>> {
     let (masters, mut listings) = (world.every_master().await?, Vec::new());
     for master in &masters {
-        let path = world.setting_of(&master.endpoint, "dir").await?;
+        let path = world.setting_of(master, "dir").await?.ok_or_else(|| no_setting("dir"))?;
         let names = world.stage.ask(&master.container, &["ls", "-A", &path]).await?.lines().map(ToOwned::to_owned).collect();
         listings.push(Listing { label: format!("{path}{}", master.among(&masters)), path, names });
     }
@@ -244,7 +213,7 @@ fn is_shown(data: &Data, path: &str) -> bool {
 /// Unsafe fix with snapshots: Set `save ""`.
 /// Unsafe fix with `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
 /// Unsafe fix otherwise: Remove the hook or script that makes Redis save.
-#[then("the log of the ended Redis tells that it saved nothing")]
+#[then("the log shows that Redis saved nothing at shutdown")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     // The directory is gone with the container, so only the log can show a snapshot.
     world.redis_becomes_ready(None).await?;
@@ -253,8 +222,8 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         return Err(Failure::violated(format!("save is {save:?}: at its end such a Redis saves what has changed")));
     }
     // From version 7 on, this setting forces a snapshot at shutdown.
-    let endpoint = world.endpoint(0).await?;
-    let at_the_end = world.setting_if_known(&endpoint, "shutdown-on-sigterm").await?.unwrap_or_default();
+    let master = world.first_master().await?;
+    let at_the_end = world.setting_of(&master, "shutdown-on-sigterm").await?.unwrap_or_default();
     if at_the_end.split_whitespace().any(|word| word == "save") {
         let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
@@ -375,7 +344,7 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
 }
 
 /// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it must start instead.
-#[then("Redis may not write and does not start, unless its manifests let it write to a volume of root's")]
+#[then("Redis does not start for lack of permission, unless it runs as root or has an fsGroup")]
 async fn redis_may_not_write(world: &mut World) -> Step {
     if may_write_to_a_volume_of_roots(world)? {
         world.redis_becomes_ready(None).await?;

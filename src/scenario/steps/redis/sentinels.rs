@@ -7,7 +7,7 @@ use crate::{
         replies,
         run::{Goal, Run},
         traffic::Ledger,
-        view::Monitor,
+        view::{Monitor, Topology},
     },
     targets::image::Programs,
 };
@@ -43,7 +43,13 @@ impl World {
 
     /// Waits until the pods have started and agree on one master. The Sentinels may still count members that are gone.
     pub(in crate::scenario::steps) async fn agreed(&mut self) -> Step<Rc<Run>> {
-        let limit = self.stage.start_limit()? + self.down_after().await? + SEARCH;
+        let down_after = self.down_after().await?;
+        self.agreed_after(down_after).await
+    }
+
+    /// The same, where a lost master is missed after `down_after`.
+    async fn agreed_after(&mut self, down_after: Duration) -> Step<Rc<Run>> {
+        let limit = self.stage.start_limit()? + down_after + SEARCH;
         let run = self.run().await?;
         // Without a fault, the start has had that time.
         let settling = run.await_goal(Goal::Agreed, run.has_faults().then_some(limit)).await?;
@@ -93,26 +99,42 @@ impl World {
     }
 }
 
-/// Waits until there is one master with this many connected replicas, and every Sentinel knows all of them.
+/// Waits until there is one master with this many connected replicas. If there are Sentinels, each must know all of them.
 /// Fix: Let all Redis and Sentinel pods reach each other on both ports, with the same password, and follow one master.
-#[given(expr = "one Redis is master and {int} follow it")]
-#[then(expr = "one Redis is master and {int} follow it")]
+#[given(expr = "there is one master with {int} replicas")]
+#[then(expr = "there is one master with {int} replicas")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
-    world.monitor().await?;
+    // The built-in documents speak of sets with Sentinels.
+    let is_watched = world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty();
+    let down_after = if is_watched { world.down_after().await? } else { Duration::ZERO };
+    if world.run().await?.view().topology() == Topology::Cluster {
+        let instead = "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
+        return Err(Failure::skipped(format!("a Redis Cluster has a master for each shard; {instead}")));
+    }
     let asked = world.run().await?.expected_pods(false) as u64;
     if asked != replicas + 1 {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
         return Err(Failure::violated_at(place, format!("{asked} Redis are asked for"))
             .fixed_by(format!("Run {} Redis pods: set `replicas`.", replicas + 1)));
     }
-    let seen = world.agreed().await?.view();
+    let run = world.agreed_after(down_after).await?;
+    // Without Sentinels, masters that do not know each other are no fault by themselves.
+    let poll = || async {
+        let view = run.poll().await?;
+        let followers: Vec<u64> = view.masters().map(|(master, _)| view.replicas_of(master).count() as u64).collect();
+        Ok(if followers == [replicas] { Look::Ready(view) } else { Look::NotYet(view.to_string()) })
+    };
+    let wait = Until::within(SEARCH).every(Duration::from_millis(250));
+    let counted =
+        if is_watched { Ok(run.view()) } else { wait.met::<_, Failure, _>(format!("one master with {replicas} replicas"), poll).await };
+    let seen = counted.map_err(|late| late.pointing_to(world.stage.place_of_setting(&["replicaof", "slaveof"])))?;
     world.stage.note(seen.to_string());
     Ok(())
 }
 
 /// Waits until all Sentinels report one master with the right number of replicas and other Sentinels.
 /// Fix: Let all Sentinels monitor one master, and reach each other at the addresses that they announce.
-#[then("every Sentinel names the same master and knows all others")]
+#[then("all Sentinels agree on the master and know each other")]
 async fn every_sentinel_names_the_same(world: &mut World) -> Step {
     world.all_agree().await.map(drop)
 }
@@ -137,7 +159,7 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
 
 /// The `quorum` of each Sentinel must be the smallest majority: 2 of 3, or 3 of 5.
 /// Fix: Set the last number of `sentinel monitor` to the smallest majority: 2 of 3 Sentinels, or 3 of 5.
-#[then("their quorum is a majority of the Sentinels")]
+#[then("the quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
     let mut failures = Vec::new();
     for (member, monitor) in world.all_agree().await?.view().monitors() {

@@ -12,7 +12,6 @@ use crate::{
             workload::Redis,
         },
     },
-    survival::traffic::{Answer, Endpoint},
     targets::Target,
 };
 use cucumber::{gherkin, given, then, when};
@@ -68,23 +67,12 @@ impl World {
         Ok(())
     }
 
-    /// A setting of this running Redis, or of its manifests if `CONFIG` is disabled; `None` if they leave the default.
-    pub(in crate::scenario::steps) async fn setting_at(&mut self, endpoint: &Endpoint, name: &str) -> Step<Option<String>> {
-        let reply = self.reply(endpoint, &["CONFIG", "GET", name]).await?;
-        let config = self.stage.redis()?.role.server.config;
-        match &reply.answer {
-            Answer::Value(value) => Ok(value.to_json()[1].as_str().map(Into::into)),
-            Answer::Refused(_) if config.unknown(name).is_none() => Ok(config.value(name).map(Into::into)),
-            Answer::Refused(_) | Answer::Unknown(_) => Err(Failure::broken(format!("CONFIG GET {name} is answered with {reply}"))),
-        }
-    }
-
     /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
     pub(in crate::scenario::steps) async fn confirm_settings(&mut self, settings: &[(&str, &str)]) -> Step {
         let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
         for member in self.every_redis().await? {
             for (name, wanted) in settings {
-                let found = self.setting_at(&member.endpoint, name).await?.unwrap_or_else(|| "the default".into());
+                let found = self.setting_of(&member, name).await?.unwrap_or_else(|| "no such setting".into());
                 if normal(&found) != normal(wanted) {
                     return Err(Failure::skipped(format!(
                         "setting {name} to {wanted:?} had no effect: {} runs with {found:?}",
@@ -126,12 +114,6 @@ async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step
     world.runs_with_settings(step).await
 }
 
-/// Redis must reject this line of its configuration and stop.
-#[then(expr = "Redis does not start, and names the line {string}")]
-async fn redis_does_not_start(world: &mut World, line: String) -> Step {
-    world.redis_ends_with(&format!(">>> '{line}'")).await
-}
-
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
 /// Unsafe fix without `maxmemory`: Set `maxmemory`.
 /// Unsafe fix: Set the memory limit to {1} percent of `maxmemory`.
@@ -164,7 +146,7 @@ async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     for master in &masters {
         let on = master.among(&masters);
         let Some(limit) = world.stage.memory_limit(&master.server.id, &on)? else { continue };
-        let maxmemory = world.setting_at(&master.endpoint, "maxmemory").await?.as_deref().and_then(roles::bytes);
+        let maxmemory = world.setting_of(master, "maxmemory").await?.as_deref().and_then(roles::bytes);
         failures.extend(limit.must_exceed(maxmemory, &on).err());
     }
     Failure::all(failures)
@@ -206,7 +188,7 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
         let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
         numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
     };
-    world.each_master_has("save", "", fires).await
+    world.each_master_has("save", fires).await
 }
 
 #[cfg(test)]

@@ -27,8 +27,8 @@ use std::{
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
-#[given(expr = "the runbook's {string} was carried out")]
-#[when(expr = "the runbook's {string} is carried out")]
+#[given(expr = "the runbook's {string} procedure has been run")]
+#[when(expr = "the runbook's {string} procedure is run")]
 pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> Step {
     if !world.stands() {
         world.stage.only_namespaces_are_there().await?;
@@ -58,14 +58,14 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
 }
 
 /// Runs these commands of the `README.md` in a copy of the manifests, because they change files.
-#[when(expr = "the runbook's {string} is carried out in a copy of the manifests")]
+#[when(expr = "the runbook's {string} procedure is run in a copy of the manifests")]
 async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> Step {
     world.stage.copy_the_tree()?;
     the_runbook_is_carried_out(world, id).await
 }
 
-/// Runs the shell commands below the step. In them, `kubectl` works on the cluster of this scenario.
-#[when("the document's commands are carried out")]
+/// Runs the shell commands below the step. In them, `kubectl` works on the cluster of this scenario, and `$REPOSITORY_ROOT` is set.
+#[when("the document's commands are run")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let (block, line) = (world.quoted_block(step)?, step.position.line);
     let password = match &world.engine.run {
@@ -131,7 +131,8 @@ impl World {
         let block = &with_target_hosts(block, target.as_ref());
         let runbook = Runbook::with_options(std::env::temp_dir(), self.stage.case.subject.options.clone())
             .map_err(|error| Failure::broken(error.to_string()))?;
-        let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let root = ("REPOSITORY_ROOT".to_owned(), self.stage.case.subject.config.root().display().to_string());
+        let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain([root]).collect();
         let output =
             runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;
         self.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
@@ -209,12 +210,6 @@ fn runbook_root(runbook: &Path) -> PathBuf {
     tree.ancestors().nth(2).map_or_else(|| tree.clone(), Path::to_path_buf)
 }
 
-/// Waits up to 20 seconds until Redis has saved all its data in a snapshot.
-#[when("the snapshot is there")]
-async fn the_snapshot_is_there(world: &mut World) -> Step {
-    world.await_info(Duration::from_secs(20), "a snapshot of all writes", "rdb_changes_since_last_save", |changes| changes == 0).await
-}
-
 /// Deletes all keys in all databases, so that a later step can restore them.
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> Step {
@@ -227,7 +222,7 @@ async fn everything_is_deleted(world: &mut World) -> Step {
 }
 
 /// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis loads it at its next start.
-#[when("the data is saved as the document says, deleted, and the dump is laid into the data directory")]
+#[when("the data is backed up and deleted, and the dump is copied into the data directory")]
 async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     let container: ContainerRef = world.stage.redis_container().await?;
     let directory = world.setting("dir").await?;

@@ -23,7 +23,7 @@ pub(super) fn cli_flags(server: &Server, port: u16) -> String {
 }
 
 /// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE` and `$REDIS_POD`.
-#[when("the document's procedure is carried out")]
+#[when("the document's procedure is run")]
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let mut block = world.quoted_block(step)?;
     let (redis, run) = (world.stage.redis()?, world.steady_run().await?);
@@ -121,7 +121,14 @@ impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.
     /// Their writes are newer than the backup, so a restore that replaces the data loses them.
     pub(in crate::scenario::steps) async fn write_past_the_backup(&self, run: &Run) -> Step {
-        let mut checks = self.stage.case.scenario.steps.iter().skip(self.step + 1).take_while(|step| step.ty != gherkin::StepType::When);
+        let mut checks = self
+            .stage
+            .case
+            .scenario
+            .steps
+            .iter()
+            .skip(self.step + 1)
+            .take_while(|step| crate::plan::spec::role(step) != gherkin::StepType::When);
         if !self.grounds.data_was_deleted && checks.any(|step| step.value.starts_with("the restore brings back ")) {
             run.start_clients().await?;
         }

@@ -107,13 +107,13 @@ impl Stage {
     /// The objects, without pods for the workloads that a later step starts.
     fn with_servers_stopped(&self, objects: &[Object]) -> Step<Vec<Object>> {
         let mut objects = objects.to_vec();
-        if let Some(set) = self.set.as_ref().filter(|_| !self.names_an_application()) {
-            let roles = self.roles()?;
-            let stopped: BTreeSet<ObjectKey> =
-                self.built_ins().systems().flat_map(|system| (system.started_on_demand)(set, &roles)).collect();
-            for object in objects.iter_mut().filter(|object| stopped.contains(&object.key())) {
-                object.json["spec"]["replicas"] = json!(0);
-            }
+        let Some(set) = &self.set else { return Ok(objects) };
+        let (roles, mut stopped) = (self.roles()?, self.services_run_as_jobs()?);
+        if !self.names_an_application() {
+            stopped.extend(self.built_ins().systems().flat_map(|system| (system.started_on_demand)(set, &roles)));
+        }
+        for object in objects.iter_mut().filter(|object| stopped.contains(&object.key())) {
+            object.json["spec"]["replicas"] = json!(0);
         }
         Ok(objects)
     }

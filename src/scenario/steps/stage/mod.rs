@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(super) mod crash;
 pub(crate) mod invented;
+pub(super) mod jobs;
 pub(crate) mod live;
 pub(super) mod names;
 pub(super) mod obstacles;
@@ -54,6 +55,8 @@ pub(crate) struct Stage {
     stand_ins: stand_ins::StandIns,
     /// Why a violation may be due to a stand-in and not to the manifests.
     pub(in crate::scenario::steps) doubt: Option<String>,
+    /// What a long bound on the loss of writes was judged by, besides a shortened run.
+    pub(in crate::scenario::steps) shortened: Option<&'static str>,
     /// The roles of its containers, found at the first use.
     roles: OnceCell<Arc<Roles>>,
     /// Those of the whole manifests, if the set holds only what Redis needs.
@@ -90,6 +93,7 @@ impl Stage {
             set: None,
             stand_ins: stand_ins::StandIns::default(),
             doubt: None,
+            shortened: None,
             roles: OnceCell::new(),
             applications: None,
             stated_use: None,

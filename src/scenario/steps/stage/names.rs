@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{
-        ManifestSet, Object, Workload,
+        ManifestSet, Object, Roles, Workload,
         json::{list, text},
     },
     scenario::steps::{Failure, Step},
@@ -33,14 +33,29 @@ pub(in crate::scenario::steps) fn service<'s>(set: &'s ManifestSet, name: &str) 
     if let [(_, port)] = matching.collect::<Vec<_>>()[..] {
         return Ok((service, port));
     }
-    let all: Vec<String> = ports.map(|(_, number)| format!("\"{name}:{number}\"")).collect();
+    // The name of a headless Service, and so of a Compose service, leads to every port.
+    if let Some(port) = wanted.parse().ok().filter(|_| service.json["spec"]["clusterIP"] == "None") {
+        return Ok((service, port));
+    }
+    let mut all: Vec<String> = ports.map(|(_, number)| format!("\"{name}:{number}\"")).collect();
+    if all.is_empty() {
+        all.push(format!("\"{name}:PORT\""));
+    }
     Err(Failure::broken(format!("name one port of {}: {}", service.key(), all.join(" or "))))
+}
+
+/// The workload of this name that runs Redis.
+pub(in crate::scenario::steps) fn redis<'s>(set: &'s ManifestSet, roles: &Roles, name: &str) -> Step<&'s Object> {
+    let mut workloads: Vec<_> = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
+    workloads.dedup_by_key(|workload| workload.key());
+    only("Redis", name, &workloads)
 }
 
 pub(in crate::scenario::steps) fn only<'s>(what: &str, name: &str, all: &[&'s Object]) -> Step<&'s Object> {
     let listed = |objects: &[&Object]| objects.iter().take(10).map(|object| object.key().to_string()).collect::<Vec<_>>().join(", ");
     match &all.iter().copied().filter(|object| object.is_called(name)).collect::<Vec<_>>()[..] {
         [object] => Ok(object),
+        [] if all.is_empty() => Err(Failure::broken(format!("the manifests have no {what} {name}, and no other"))),
         [] => Err(Failure::broken(format!("the manifests have no {what} {name}; they have: {}", listed(all)))),
         several => Err(Failure::broken(format!("{name} is ambiguous: {}; write NAMESPACE/NAME or KIND/NAME", listed(several)))),
     }

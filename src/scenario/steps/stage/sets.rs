@@ -10,7 +10,7 @@ use crate::{
         case::Variant,
         steps::{
             Failure, Step,
-            stage::{Stage, stand_ins::StandIns},
+            stage::{Stage, stand_ins::StandIns, variants},
         },
     },
     targets::Capability,
@@ -77,15 +77,27 @@ impl Stage {
         match subject.variant(name).await {
             Variant::Overlay(path, set) => {
                 self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
+                if subject.parts.variants.contains_key(name) {
+                    subject.teach_secrets(self.evidence().redactor());
+                    if let (Ok(set), Ok(own)) = (&set, subject.manifests().await)
+                        && set.hashes() == own.hashes()
+                    {
+                        subject.remark(format!("the variant {name} gives the same objects as {}; check its keys", subject.system.name));
+                    }
+                }
                 set.inspect(|set| set.teach_secrets(self.evidence().redactor())).map_err(|error| Failure::from(error.as_ref()))
             }
             Variant::Derived => {
                 let set = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-                let derived = crate::scenario::steps::stage::variants::derive(name, set.as_ref(), self.built_ins())?;
+                let known = subject.variant_names();
+                if !subject.parts.variants.is_empty() && variants::derivable().all(|derivable| derivable != name) {
+                    return Err(Failure::broken(format!("there is no variant {name}; the variants are: {}", known.join(", "))));
+                }
+                let derived = variants::derive(name, set.as_ref(), self.built_ins())?;
                 self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
                 self.runs_derived(name);
                 if !set.differences(&derived).is_empty() {
-                    self.derived.added.push(crate::scenario::steps::stage::variants::addition(name));
+                    self.derived.added.push(variants::addition(name));
                 }
                 Ok(Arc::new(derived))
             }

@@ -31,6 +31,8 @@ const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 #[derive(Default)]
 pub(super) struct Engine {
     pub(super) run: Option<Rc<Run>>,
+    /// Of other Redis in the manifests that a request has named. No fault hits them.
+    pub(super) others: Vec<Rc<Run>>,
     /// The last fault was a whole event, from which the deployment must recover.
     pub(super) is_after_event: bool,
     /// The last comparison of the writes with what Redis has.

@@ -2,7 +2,6 @@
 
 use super::World;
 use crate::{manifest::ObjectKey, scenario::steps::Step, survival::run::peers, verdicts::Qualifier};
-use cucumber::gherkin::StepType;
 
 /// What must have happened for a check to prove anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +60,7 @@ impl World {
 
     /// States that a check is about what a fault or an earlier `When` step has left.
     pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
-        let follows_an_action = self.stage.case.scenario.steps[..self.step].iter().any(|step| step.ty == StepType::When);
-        self.premise(Premise::Change, follows_an_action || self.fault.began.is_some());
+        self.premise(Premise::Change, self.last_action().is_some() || self.fault.began.is_some());
     }
 
     /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence that begins with the member.

@@ -3,9 +3,11 @@
 pub(super) mod grounds;
 pub(super) mod history;
 pub(super) mod runtime;
+mod settings;
 mod state;
 
 use crate::{
+    plan::spec::{definitions, expand},
     report::evidence::Evidence,
     scenario::{
         case::{Case, Places},
@@ -23,6 +25,8 @@ use crate::{
     targets::{ContainerRef, Target},
     verdicts::Outcome,
 };
+use cucumber::step::{Collection, Context, Location};
+use futures::future::LocalBoxFuture;
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 
@@ -64,6 +68,22 @@ impl World {
             grounds: grounds::Grounds::default(),
             state: state::State::default(),
         }
+    }
+
+    /// The function of each built-in step, also of those that are written in Gherkin.
+    #[must_use]
+    pub fn collection() -> Collection<Self> {
+        let mut all = <Self as cucumber::World>::collection();
+        for definition in definitions::built_in() {
+            let [line, column] = [definition.place.line, definition.place.column].map(|number| u32::try_from(number).unwrap_or_default());
+            let (location, pattern) = (Some(Location { path: definitions::BUILT_IN_FILE, line, column }), definition.pattern.clone());
+            all = match definition.keywords[0] {
+                "Given" => all.given(location, pattern, run_definition),
+                "When" => all.when(location, pattern, run_definition),
+                _ => all.then(location, pattern, run_definition),
+            };
+        }
+        all
     }
 
     /// Cucumber's own runner makes worlds out of nothing; ours never asks for that.
@@ -155,4 +175,15 @@ impl World {
             (Ok(()), _) => outcome,
         }
     }
+}
+
+/// Runs a built-in definition in a scenario that a program has made. Those of features are expanded when they are read.
+fn run_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
+    Box::pin(async move {
+        let functions = World::collection();
+        for inner in expand([&step], &Arc::default(), &[]).expect("a built-in definition expands") {
+            let (function, _, _, context) = functions.find(&inner).ok().flatten().expect("a built-in definition has built-in steps");
+            function(world, context).await;
+        }
+    })
 }

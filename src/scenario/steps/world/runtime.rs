@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
-    manifest::{Place, roles},
+    manifest::{Object, Place, roles},
     scenario::steps::{Failure, Step, World, stage::obstacles},
     survival::{
         Event,
@@ -33,6 +33,9 @@ pub(in crate::scenario::steps) struct Instance {
     pub(in crate::scenario::steps) host: Option<String>,
     /// Its container in the manifests.
     pub(in crate::scenario::steps) server: roles::Server,
+    pub(in crate::scenario::steps) is_sentinel: bool,
+    /// Whether it answered the last poll.
+    pub(in crate::scenario::steps) answers: bool,
 }
 
 impl Instance {
@@ -45,6 +48,8 @@ impl Instance {
             endpoint,
             host: deployment.host(member),
             server: deployment.server(member)?.role.clone(),
+            is_sentinel: member.is_sentinel,
+            answers: member.answers(),
         })
     }
 
@@ -87,6 +92,10 @@ impl World {
     async fn start(&mut self, limit: Option<Duration>) -> Step<Rc<Run>> {
         self.stage.has_images_for_redis()?;
         let plan = self.plan()?;
+        let mut servers = peers(&plan.roles, &plan.redis).into_iter().filter_map(|(server, _)| plan.set.get(&server.id.workload));
+        if let Some((place, reason)) = servers.find_map(Object::obstacle) {
+            return Err(Failure::skipped(reason).standing_at([place]));
+        }
         let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
         let (missing_tool, target, client) = (self.stage.missing_tool(workloads).await?, self.stage.target().await?, self.client().await?);
         let run = tokio::select! {

@@ -22,6 +22,7 @@ use connection::Lost;
 pub(super) use connection::connect_failed;
 pub(crate) use connection::{is_unresolved, was_not_sent};
 use discovery::connect;
+use futures::future::join_all;
 pub use observe::NOBODYS;
 use output::{OutputClosed, Sink};
 use std::{
@@ -136,6 +137,11 @@ async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool
                 sink.say(What::Reply(reply)).await?;
             }
         }
+        Op::AtOnce { address, command, connections, limits } => {
+            for reply in at_once(&address, &command, connections, limits).await {
+                sink.say(What::Reply(reply)).await?;
+            }
+        }
         Op::Pipeline(pipeline) => sink.say(What::Tally(pipeline::run(pipeline).await)).await?,
         Op::Fill(fill) => sink.say(What::Tally(fill::run(&fill).await)).await?,
         Op::Write(plan) => writer::run(plan, sink, clock, stopped).await?,
@@ -182,6 +188,22 @@ async fn replies(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> 
         answers.resize(commands.len(), answer_of(Err(lost)));
     }
     answers.into_iter().map(|answer| Reply { answer, run_id: run_id.clone() }).collect()
+}
+
+/// Opens all connections, sends the command on each, and closes them after the last reply.
+async fn at_once(address: &Address, command: &[Bytes], connections: usize, limits: Limits) -> Vec<Reply> {
+    let args: Vec<&[u8]> = command.iter().map(|arg| arg.0.as_slice()).collect();
+    let mut open = join_all((0..connections).map(|_| connect(address, limits))).await;
+    let mut exchanges = Vec::new();
+    for connection in &mut open {
+        exchanges.push(async {
+            match connection {
+                Ok(connection) => Reply { answer: answer_of(connection.command(&args).await), run_id: connection.run_id.take() },
+                Err(lost) => Reply { answer: answer_of(Err(lost.clone())), run_id: None },
+            }
+        });
+    }
+    join_all(exchanges).await
 }
 
 /// What became of a command, by what came back.

@@ -15,21 +15,21 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P1",
         what: "the claim asks for 1Gi",
         change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/resources/requests/storage", json!("1Gi"))),
-        killer: Killer { step: "asks for \"10Gi\"", message: "asks for 1Gi" },
+        killer: Killer { step: "/spec/resources/requests/storage", message: "has 1Gi at" },
     },
     Mutant {
         name: "claim-for-many-writers",
         guarantee: "MCP-P1",
         what: "the claim is ReadWriteMany",
         change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/accessModes", json!(["ReadWriteMany"]))),
-        killer: Killer { step: "has the only access mode", message: "ReadWriteMany" },
+        killer: Killer { step: "/spec/accessModes", message: "ReadWriteMany" },
     },
     Mutant {
         name: "claim-names-a-class",
         guarantee: "MCP-P1",
         what: "the claim names the class gp2",
         change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/storageClassName", json!("gp2"))),
-        killer: Killer { step: "names no storage class", message: "gp2" },
+        killer: Killer { step: "/spec/storageClassName", message: "gp2" },
     },
     Mutant {
         name: "claim-mounted-elsewhere",
@@ -55,14 +55,14 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P3",
         what: "--appendonly no",
         change: Change::Objects(|all| option(all, "--appendonly", &["--appendonly", "no"])),
-        killer: Killer { step: "CONFIG GET \"appendonly\"", message: "\"no\"" },
+        killer: Killer { step: "the setting \"appendonly\"", message: "is \"no\"" },
     },
     Mutant {
         name: "data-directory-elsewhere",
         guarantee: "MCP-P3",
         what: "--dir /tmp",
         change: Change::Objects(|all| more_options(all, &["--dir", "/tmp"])),
-        killer: Killer { step: "the append-only files lie on the claim", message: "/tmp" },
+        killer: Killer { step: "the append-only files are on the claim", message: "/tmp" },
     },
     Mutant {
         name: "claim-left-out",
@@ -108,7 +108,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
             set_in_redis(all, "/command", json!(["sh", "-c", r#""$@" & trap 'sleep 2; kill $!' TERM; wait; wait"#, "sh"]))
                 && set(redis_workload(all), "/spec/strategy/type", json!("RollingUpdate"))
         }),
-        killer: Killer { step: "never did two Redis serve at once", message: "two Redis served at once" },
+        killer: Killer { step: "no two Redis served at the same time", message: "two Redis served at once" },
     },
     Mutant {
         name: "before-was-a-claim-already",
@@ -188,7 +188,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "class-that-only-says-it-grows",
         guarantee: "MCP-P15",
-        what: "the default class allows expansion, and nothing carries it out",
+        what: "the default class allows expansion, but nothing resizes the volume",
         change: Change::Objects(|all| {
             with(
                 all,
@@ -199,7 +199,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
                 }),
             )
         }),
-        killer: Killer { step: "it has grown, or the patch was refused", message: "accepted" },
+        killer: Killer { step: "the volume has grown, or the patch was refused", message: "accepted" },
     },
 ];
 

@@ -166,8 +166,8 @@ async fn the_next_available_is(world: &mut World, name: String, expected: u64) -
 
 /// The database numbers and ports in this Markdown file must agree with the manifests of every server.
 /// Fix: Give each server a row in {1}, with the database and the port of its manifests.
-#[then(expr = "the table in {string} says of each server what its manifests do")]
-async fn the_table_says_what_the_manifests_do(world: &mut World, name: String) -> Step {
+#[then(expr = "the table in {string} matches the manifests of each server")]
+async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;
     let page = Document::parse(&text, &path);
     let Some((table, database, port)) = page.tables.iter().find_map(|table| Some((table, column(table, DATABASE)?, column(table, PORT)?)))

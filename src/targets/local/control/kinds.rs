@@ -41,7 +41,7 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("ControllerRevision", "apps/v1", Served),
     ("Job", "batch/v1", Served),
     ("Event", "v1", Served),
-    ("CronJob", "batch/v1", Kept("its jobs are not started")),
+    ("CronJob", "batch/v1", Kept("its schedule starts no jobs")),
     ("PodDisruptionBudget", "policy/v1", Served),
     ("NetworkPolicy", "networking.k8s.io/v1", Served),
     ("LimitRange", "v1", Served),

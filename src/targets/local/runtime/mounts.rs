@@ -45,6 +45,7 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     devices(&root.join("dev"))?;
     proc(&root.join("proc"))?;
     sys(&root.join("sys"))?;
+    cgroup(&root.join("sys/fs/cgroup"), plan.spec.memory)?;
     // Volumes wait in /dev until the old root is gone. While it lies over the new one, a link such as `/var/run -> ../run` leads into it.
     let volumes = || plan.spec.mounts.iter().enumerate().map(|(number, volume)| (PathBuf::from(format!("volume-{number}")), volume));
     for (name, volume) in volumes() {
@@ -237,4 +238,18 @@ fn sys(sys: &Path) -> io::Result<()> {
         Err(nix::errno::Errno::EPERM) => bind(Path::new("/sys"), sys, true),
         other => other.map_err(doing("mounting /sys")),
     }
+}
+
+/// Start scripts read their memory limit where cgroup v2 has it. These are plain files, also where the machine has v1 or gives no cgroup.
+fn cgroup(folder: &Path, memory: Option<u64>) -> io::Result<()> {
+    if !folder.is_dir() {
+        return Ok(());
+    }
+    let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(Some("tmpfs"), folder, Some("tmpfs"), safe, Some("mode=755,size=64k")).map_err(doing("mounting /sys/fs/cgroup"))?;
+    let limit = memory.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string());
+    for (name, content) in [("cgroup.controllers", "memory"), ("memory.max", limit.as_str())] {
+        fs::write(folder.join(name), format!("{content}\n")).map_err(doing(format!("writing /sys/fs/cgroup/{name}")))?;
+    }
+    remount_read_only(folder)
 }

@@ -11,10 +11,11 @@ use crate::{
         mutants::change::{self, NO_PERSISTENCE, SINGLE},
     },
     scenario::steps::{
-        Failure, Step,
+        Failure, Step, World,
         stage::{Stage, workload::Redis},
     },
 };
+use cucumber::given;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -72,8 +73,13 @@ fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
     Ok(())
 }
 
+/// The names of the variants that can be made from any manifests.
+pub(crate) fn derivable() -> impl Iterator<Item = &'static str> {
+    DERIVED.iter().map(|(name, _)| *name).chain(NEED_CONFIRMATION.iter().map(|(name, ..)| *name))
+}
+
 /// The variant of the set.
-pub(in crate::scenario::steps) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step<ManifestSet> {
+pub(crate) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step<ManifestSet> {
     let mut all = DERIVED.iter().copied().chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
     let Some((_, change)) = all.find(|(known, _)| *known == name) else {
         return Err(Failure::absent(format!("the manifests have no overlay {name}")));
@@ -147,6 +153,19 @@ pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> St
         "metadata": { "name": "redis-data", "namespace": redis.workload.namespace },
         "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
     }));
+    Ok(())
+}
+
+/// Reads a variant of the config file, or an overlay, without applying it. A chart may render to nothing.
+#[given(expr = "the manifests of the variant {string}")]
+async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {
+    world.stage.read_set(&name).await?;
+    // An object may seem absent only because its chart could not be rendered.
+    let subject = Arc::clone(&world.stage.case.subject);
+    let untested = subject.parts.variants.get(&name).into_iter().flat_map(|variant| variant.untested());
+    for untested in untested.filter(|untested| !untested.needs_operator) {
+        world.not_asked(untested.subject.clone(), &format!("was not read: {}", untested.reason));
+    }
     Ok(())
 }
 

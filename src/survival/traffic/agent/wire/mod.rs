@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The version of these messages; agent and driver must agree.
-pub(crate) const PROTOCOL: u32 = 4;
+pub(crate) const PROTOCOL: u32 = 5;
 
 /// One line to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,6 +27,8 @@ pub(crate) struct Request {
 pub(crate) enum Op {
     /// Commands pipelined on a new connection: a `reply` for each, `done`.
     Commands { address: Address, commands: Vec<Vec<Bytes>>, limits: Limits },
+    /// One command on each of several connections that are open at the same time: a `reply` for each, `done`.
+    AtOnce { address: Address, command: Vec<Bytes>, connections: usize, limits: Limits },
     /// The same command over a range of numbers: `tally`, `done`.
     Pipeline(Pipeline),
     /// Writes or counts batches of keys: `tally`, `done`.

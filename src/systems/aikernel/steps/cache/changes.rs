@@ -28,8 +28,8 @@ async fn seen(services: &[Service]) -> Step<Vec<Seen>> {
 }
 
 /// Makes the cache clients change and read values in the background. Later steps check how soon each change is seen.
-#[given("things change while every client reads them")]
-async fn things_change(world: &mut World) -> Step {
+#[given("cached items keep changing while every client reads them")]
+async fn cached_items_keep_changing(world: &mut World) -> Step {
     let services = world.services().await?;
     let of = services.len();
     for (number, service) in services.iter().enumerate() {

@@ -49,7 +49,7 @@ async fn share(services: &[Service], path: &str) -> Step<Tally> {
 }
 
 /// Makes the clients request more items than the cache can hold, some of them far more often than others.
-#[when("clients ask for more than it can hold")]
+#[when("clients request more items than the cache can hold")]
 async fn clients_ask_for_more(world: &mut World) -> Step {
     let services = world.services().await?;
     let filled = share(&services, "/workload/fill").await?;
@@ -74,8 +74,8 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
 /// Checks the hit rate of those requests. It only counts if Redis had to evict keys meanwhile.
 /// Fix: Raise `ResourceCacheTtlSeconds`.
 /// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
-#[then(expr = "at least {int} percent of it is there")]
-async fn at_least_so_much_is_there(world: &mut World, wanted: u32) -> Step {
+#[then(expr = "the hit rate is at least {int} percent")]
+async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
     let Some(Demand { tally, keys, evicted }) = world.state.get::<Use>().demand else {
         return Err(Failure::broken("no earlier step let clients ask for anything"));
     };

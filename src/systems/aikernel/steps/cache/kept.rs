@@ -42,7 +42,7 @@ fn kept(world: &World) -> Step<&Kept> {
 }
 
 /// Makes the clients load 8 items of each kind, from resources to relationships, and store them in Redis.
-#[when("clients have asked for things of every kind")]
+#[when("clients have requested items of every kind")]
 async fn clients_have_asked(world: &mut World) -> Step {
     let services = world.services().await?;
     let (began, mut things) = (Instant::now(), Vec::new());
@@ -75,8 +75,8 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
 
 /// Checks how long Redis keeps each kind of item. Needs a table with the columns `what` and `seconds`.
 /// Fix: Set this lifetime to the seconds that the step's table lists for it.
-#[then("they are kept there as listed")]
-async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
+#[then("the cached items have these TTLs")]
+async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> Step {
     let mut rows = rows(step)?;
     let header = rows.remove(0);
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
@@ -111,7 +111,7 @@ async fn they_are_kept_as_listed(world: &mut World, step: &gherkin::Step) -> Ste
 
 /// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must be able to read both.
 /// Fix: Compress every text above {1} bytes: `EnableCompression` or `CompressionThresholdBytes` prevents it.
-#[then(expr = "texts of up to {int} bytes can be read there, and longer ones are compressed")]
+#[then(expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed")]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
     let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, world.services().await?);
     let things = kept(world)?.things.clone();

@@ -74,7 +74,7 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
 
 /// Reads `/metrics` of each client until its cache figures change. The interval may differ by 2 seconds.
 /// Fix: Set `PublishIntervalSeconds` to {1}.
-#[then(expr = "their statistics are published every {int} seconds")]
+#[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
     let (services, place) = (world.services().await?, world.stage.place_of_service_setting("PublishIntervalSeconds"));
     let times = try_join_all(services.iter().map(|service| interval(service, seconds, place.clone()))).await?;

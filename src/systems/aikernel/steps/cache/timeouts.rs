@@ -30,8 +30,8 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 
 /// Each client must give up connecting after exactly this number of attempts and then answer without the cache.
 /// Fix: Set `ConnectRetry` to {1}.
-#[then(expr = "each of them answers without it, having tried to connect {int} times")]
-async fn each_answers_without_it(world: &mut World, attempts: u32) -> Step {
+#[then(expr = "each client answers without Redis after {int} connection attempts")]
+async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
     let (services, target) = (world.services().await?, world.stage.target().await?);
     let mut failures = Vec::new();

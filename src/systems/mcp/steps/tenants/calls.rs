@@ -70,8 +70,8 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
 
 /// Calls the server's tool for this tenant. The answer must show this text, or the table or bucket that is named after it.
 /// Fix: In the server's code, let the environment win at the start, and look in Redis for a tenant that is not in memory.
-#[then(expr = "the {string} server works for the tenant {string} by the text {string}")]
-async fn the_server_works_by_the_text(world: &mut World, server: String, tenant: String, text: String) -> Step {
+#[then(expr = "the {string} server answers for the tenant {string} with the text {string}")]
+async fn the_server_answers_with_the_text(world: &mut World, server: String, tenant: String, text: String) -> Step {
     let servers = world.servers(&server).await?;
     let mut failures = Vec::new();
     for server in &servers {

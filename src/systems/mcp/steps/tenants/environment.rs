@@ -99,20 +99,20 @@ impl World {
 }
 
 /// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far as the defaults fit this Redis.
-#[given("Redis runs from the manifests, and servers are told nothing of it")]
-async fn servers_are_told_nothing(world: &mut World) -> Step {
+#[given("Redis runs and the servers have no Redis settings")]
+async fn servers_have_no_settings(world: &mut World) -> Step {
     world.run_with_defaults(false).await
 }
 
 /// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each Service are left.
-#[given("Redis runs from the manifests, and servers are told only what Kubernetes tells them")]
-async fn servers_are_told_by_kubernetes(world: &mut World) -> Step {
+#[given("Redis runs and the servers have only the variables that Kubernetes sets")]
+async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> Step {
     world.run_with_defaults(true).await
 }
 
 /// Sets `REDIS_DB` to this number in the manifests before it applies them.
-#[given(expr = "Redis runs from the manifests, and servers are told to use database {int}")]
-async fn servers_are_told_a_database(world: &mut World, number: u64) -> Step {
+#[given(expr = "Redis runs and the servers are set to use database {int}")]
+async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
     world.stage.take_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
     world.run_with(&[], |spec| containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))).await

@@ -163,8 +163,8 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
 }
 
 /// Tries to register tenants with unusual names. Needs a table: a name, and how often it is repeated in the full name.
-#[when(expr = "somebody wants to register these tenants at the {string} server")]
-async fn somebody_wants_to_register_these(world: &mut World, step: &gherkin::Step, server: String) -> Step {
+#[when(expr = "a client tries to register these tenants at the {string} server")]
+async fn a_client_tries_to_register_these(world: &mut World, step: &gherkin::Step, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
     let mut failures = Vec::new();
     for server in world.servers(&server).await? {
@@ -192,7 +192,7 @@ async fn somebody_wants_to_register_these(world: &mut World, step: &gherkin::Ste
 
 /// For each registration of the earlier step: Redis must hold this tenant, or the server must have refused it and stored nothing.
 /// Fix: In the server's code, store a tenant if and only if its registration succeeds.
-#[then("each is kept under its own name, or refused and not kept")]
+#[then("each tenant is stored under its own name, or refused and not stored")]
 async fn each_is_kept_or_refused(world: &mut World) -> Step {
     let mut failures = Vec::new();
     for Attempt { server, tenant, answer } in world.last_attempts()? {
@@ -208,8 +208,8 @@ async fn each_is_kept_or_refused(world: &mut World) -> Step {
 }
 
 /// Sends a registration that the server may refuse. The tenant's database or object store is unreachable, unless a step gave it one.
-#[when(expr = "somebody wants to register the tenant {string} at the {string} server")]
-async fn somebody_wants_to_register(world: &mut World, tenant: String, server: String) -> Step {
+#[when(expr = "a client tries to register the tenant {string} at the {string} server")]
+async fn a_client_tries_to_register(world: &mut World, tenant: String, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
     for server in world.servers(&server).await? {
         let has_backend = world.state.get::<Register>().texts.contains_key(&server.tenant_key(&tenant));
@@ -235,7 +235,7 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
 }
 
 /// The server must have accepted the last registration with a warning that it is not saved, as while Redis is unavailable.
-#[then("the server says that it is not kept yet")]
+#[then("the server warns that the tenant is not stored yet")]
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
     let attempts = world.last_attempts()?;
     let silent = attempts.iter().filter(|attempt| !world.has_warned(attempt));

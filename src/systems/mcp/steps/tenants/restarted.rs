@@ -29,7 +29,7 @@ impl World {
         let (target, mut old) = (self.stage.target().await?, Vec::new());
         for (server, variables) in changes {
             let uid = self.stage.ready_pod(&server, None).await?["metadata"]["uid"].take();
-            self.a_fault_begins(&format!("{} is rolled out anew", server.workload.name));
+            self.a_fault_begins(&format!("{} is rolled out", server.workload.name));
             if variables.is_empty() {
                 let template = json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
                 target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
@@ -53,7 +53,7 @@ impl World {
 }
 
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
-#[when(expr = "the {string} server is rolled out anew")]
+#[when(expr = "the {string} server is rolled out")]
 async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
     let servers = world.servers(&server).await?;
     world.roll_out_servers(servers.into_iter().map(|server| (server, Map::new())).collect()).await
@@ -131,8 +131,8 @@ async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: S
 }
 
 /// Scales Redis to zero replicas and waits until its pod is gone.
-#[when("Redis is away")]
-async fn redis_is_away(world: &mut World) -> Step {
+#[when("Redis is scaled to zero")]
+async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
     Box::pin(world.watch_listeners()).await?;
     let (target, redis) = (world.stage.target().await?, world.stage.redis()?);
     for server in world.state.get::<Register>().servers.clone().values() {
@@ -150,10 +150,10 @@ async fn redis_is_away(world: &mut World) -> Step {
 }
 
 /// Scales Redis back to one replica and waits until it is ready.
-#[when("Redis is there again")]
-async fn redis_is_there_again(world: &mut World) -> Step {
+#[when("Redis is scaled up again")]
+async fn redis_is_scaled_up_again(world: &mut World) -> Step {
     world.stage.target().await?.patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } })).await?;
     world.redis_becomes_ready(None).await?;
-    world.a_fault_is_healed("Redis is there again");
+    world.a_fault_is_healed("Redis is scaled up again");
     Ok(())
 }

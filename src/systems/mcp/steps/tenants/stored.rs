@@ -103,7 +103,7 @@ impl World {
 
 /// Reads this key in Redis. It must contain all data with which an earlier step registered the tenant.
 /// Fix: In the server's code, store all parameters as JSON under `{4}`, without an expiry.
-#[then(expr = "database {int} holds the tenant {string} of the {string} server under {string}, with everything that it was given")]
+#[then(expr = "database {int} holds the tenant {string} of the {string} server under {string}, with all its parameters")]
 async fn the_database_holds_the_tenant(world: &mut World, database: u64, tenant: String, server: String, key: String) -> Step {
     let mut failures = Vec::new();
     for server in world.servers(&server).await? {
@@ -148,7 +148,7 @@ async fn the_tenant_is_stored_in_its_own_database(world: &mut World, server: Str
 
 /// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was unavailable.
 /// Fix: Give the server the address and the password of Redis, and let it store each tenant at its registration.
-#[then(expr = "Redis has the tenant {string} of the {string} server as soon as it can")]
+#[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
 async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
     for server in world.servers(&server).await? {
         let (endpoint, key, client) = (world.endpoint(server.database).await?, server.key(&tenant), world.client().await?);
@@ -204,7 +204,7 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
 }
 
 /// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must ignore.
-#[given(expr = "Redis holds {int} tenants of the {string} server, and among them what is none")]
+#[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
 async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> Step {
     for server in world.servers(&server).await? {
         let mut sample = world.sample(&server, None).await?;

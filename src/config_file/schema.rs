@@ -1,0 +1,29 @@
+//! The JSON Schema of the config file. It is made from the types that read the file, and their comments are its descriptions.
+
+use super::Config;
+use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, json_schema, transform::RecursiveTransform};
+use serde_json::json;
+
+/// In draft 7, which most editors know.
+pub(crate) fn schema() -> String {
+    let settings = SchemaSettings::draft07().with_transform(RecursiveTransform(for_yaml));
+    format!("{:#}\n", settings.into_generator().into_root_schema_for::<Config>().as_value())
+}
+
+fn for_yaml(schema: &mut Schema) {
+    // An editor would insert them, and they are Rust's empty values.
+    schema.remove("default");
+    let needs_keys = schema.get("required").or(schema.get("anyOf")).is_some();
+    // A key with only comments below it is an empty map or list.
+    if let Some(kind) = schema.get_mut("type").filter(|kind| (**kind == "object" || **kind == "array") && !needs_keys) {
+        *kind = json!([kind.clone(), "null"]);
+    }
+}
+
+pub(super) fn size(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": ["string", "integer"], "pattern": "^[0-9][0-9.]* *([KMGTPEkmgtpe][Ii]?)?[Bb]?$", "minimum": 0 })
+}
+
+pub(super) fn duration(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": "string", "pattern": "[0-9] *[A-Za-zµ]|:[0-9]" })
+}

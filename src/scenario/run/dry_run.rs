@@ -1,0 +1,148 @@
+//! Finds the mistakes in features that show without running anything.
+
+use super::{
+    binding::{Needs, described, hiding_definitions, needed_objects},
+    blocking::is_base,
+};
+use crate::{
+    base::redact::Redactor,
+    manifest::{ManifestSet, Place},
+    plan::spec::{
+        Coverage, Line, SpecError,
+        definitions::{self, Definition},
+    },
+    scenario::{
+        case::{Case, Subject, Variant},
+        steps::{World, resolve, stage::variants::derivable},
+    },
+};
+use cucumber::{
+    gherkin::{Step, StepType},
+    step::Collection,
+};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+/// Steps with these words may apply objects that no manifest has.
+const APPLY_MORE: [&str; 3] = ["the runbook's ", "the document's ", " is added from "];
+
+/// The mistakes in these cases of one subject, in the order of their lines. Each message begins with its file and line.
+///
+/// # Errors
+/// The features cannot be read again.
+pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Coverage) -> Result<Vec<String>, SpecError> {
+    let own = definitions::of(&subject.system.documents)?;
+    let mut run = DryRun {
+        subject,
+        own: &own,
+        functions: World::collection(),
+        known: HashMap::new(),
+        redactor: Redactor::default(),
+        found: BTreeMap::new(),
+    };
+    let set = match subject.manifests().await {
+        Ok(set) => Some(set),
+        Err(error) => {
+            run.add(error.place(), format!("{:#}", anyhow::Error::new(error)));
+            None
+        }
+    };
+    subject.teach_secrets(&run.redactor);
+    set.iter().for_each(|set| set.teach_secrets(&run.redactor));
+    // An operator makes the objects of its Redis only when it runs.
+    let set = set.filter(|_| subject.untested().is_empty());
+    for case in cases {
+        run.scenario(case, set.as_ref()).await;
+    }
+    for definition in &own {
+        for step in definition.constant_steps().filter(|step| !own.iter().any(|other| other.matches(step))) {
+            run.objects_of(step, &[Line::of(step, &definition.place.file)]);
+        }
+    }
+    for error in hiding_definitions(&subject.system)? {
+        let place = if let SpecError::Form { place, .. } = &error { place.clone() } else { Place::default() };
+        run.add(place, error.to_string());
+    }
+    for (id, mismatches) in &coverage.mismatches {
+        let Some(case) = cases.iter().find(|case| case.guarantee == *id) else { continue };
+        for document in subject.system.documents.iter().filter(|document| document.path == case.scenario.place.file) {
+            let place = Place { column: 0, ..document.place_of(id)? };
+            mismatches.iter().for_each(|mismatch| run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix)));
+        }
+    }
+    Ok(run.found.values().map(|message| run.redactor.text(message)).collect())
+}
+
+struct DryRun<'a> {
+    subject: &'a Subject,
+    own: &'a [Definition],
+    functions: Collection<World>,
+    /// The search for the nearest step is slow, and a mistake is often copied.
+    known: HashMap<(StepType, String), Needs>,
+    redactor: Redactor,
+    /// By its place and its first line: a wrong step of a definition is one mistake, however often it is used.
+    found: BTreeMap<(Place, String), String>,
+}
+
+impl DryRun<'_> {
+    fn add(&mut self, place: Place, message: String) {
+        self.redactor.learn_from_output(message.as_bytes());
+        self.found.entry((place, message.lines().next().unwrap_or_default().to_owned())).or_insert(message);
+    }
+
+    fn add_step(&mut self, lines: &[Line], problem: &str) {
+        self.add(lines.last().map(|line| line.place.clone()).unwrap_or_default(), described(lines, problem));
+    }
+
+    /// Follows the manifests that the steps speak of. Where they are not known, no object counts as missing.
+    async fn scenario(&mut self, case: &Case, own_set: Option<&Arc<ManifestSet>>) {
+        let (mut set, mut has_more) = (own_set.cloned(), false);
+        for step in &case.scenario.steps {
+            let lines = case.scenario.lines(step);
+            if is_base(step) {
+                set = own_set.cloned();
+            }
+            for (kind, name) in self.objects_of(step, &lines) {
+                if kind == "variant" {
+                    set = self.variant(&name, own_set).await.inspect_err(|problem| self.add_step(&lines, problem)).unwrap_or_default();
+                } else if kind == "file" {
+                    let root = self.subject.config.root();
+                    if !has_more && !root.join(&name).exists() {
+                        self.add_step(&lines, &format!("there is no file {name}; write its path from {}", root.display()));
+                    }
+                } else if let Some(Err(missing)) = set.as_ref().filter(|_| !has_more).map(|set| resolve(set, kind, &name)) {
+                    self.add_step(&lines, &missing.to_string());
+                }
+            }
+            has_more |= APPLY_MORE.iter().any(|words| step.value.contains(words));
+        }
+    }
+
+    /// The kind and name of each object that a step needs. A step that cannot run is recorded, and needs none.
+    fn objects_of(&mut self, step: &Step, lines: &[Line]) -> Vec<(&'static str, String)> {
+        let find = || needed_objects(step, &self.functions, self.subject.config.built_ins, self.own);
+        let objects = self.known.entry((step.ty, step.value.clone())).or_insert_with(find).clone();
+        objects.inspect_err(|problem| self.add_step(lines, problem)).unwrap_or_default()
+    }
+
+    /// The objects of a variant. A derived one may have more than the manifests, so they are not known.
+    async fn variant(&self, name: &str, own_set: Option<&Arc<ManifestSet>>) -> Result<Option<Arc<ManifestSet>>, String> {
+        if name == "." {
+            return Ok(own_set.cloned());
+        }
+        match self.subject.variant(name).await {
+            Variant::Overlay(_, Ok(set)) => {
+                set.teach_secrets(&self.redactor);
+                Ok(Some(set))
+            }
+            Variant::Overlay(_, Err(error)) => Err(format!("{:#}", anyhow::Error::new(error))),
+            Variant::Derived if derivable().any(|known| known == name) => Ok(None),
+            Variant::Derived => {
+                let known: Vec<String> = self.subject.variant_names().into_iter().chain(derivable().map(str::to_owned)).collect();
+                Err(format!("there is no variant {name}; there are: {}", known.join(", ")))
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Stops an application until the fault is healed.
+
+use crate::{
+    base::wait::Look,
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{live::pods_of, names},
+    },
+    targets::Target,
+};
+use cucumber::when;
+use serde_json::json;
+
+impl World {
+    /// Scales each stopped workload up again, and waits until it is ready.
+    pub(super) async fn start_stopped_workloads(&mut self) -> Step {
+        let stopped = std::mem::take(&mut self.fault.stopped);
+        for (key, replicas) in &stopped {
+            self.stage.target().await?.patch(key, &json!({ "spec": { "replicas": replicas } })).await?;
+        }
+        for key in stopped.keys() {
+            self.stage.ready_pods(key, |_| Ok(true)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Scales a Deployment, StatefulSet or Compose service to 0 and waits until its pods are gone. It stays so until the fault is healed.
+#[when(expr = "the workload {string} is stopped")]
+async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
+    let key = names::workload(world.stage.set()?.as_ref(), &name)?.0.object.key();
+    if world.stage.roles()?.servers().any(|server| server.id.workload == key) {
+        return Err(Failure::broken(format!("{key} runs Redis; name it by its role, such as: When the master is stopped")));
+    }
+    if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet") || world.fault.stopped.contains_key(&key) {
+        return Err(Failure::broken(format!("{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service can")));
+    }
+    world.stage.has_a_program(&key, &key.name)?;
+    let replicas = world.stage.ready_pods(&key, |_| Ok(true)).await?.len() as u64;
+    world.a_fault_begins(&format!("{name} is stopped"));
+    world.stage.target().await?.patch(&key, &json!({ "spec": { "replicas": 0 } })).await?;
+    let poll = async |target: &dyn Target| {
+        let left = pods_of(target, &key).await?.len();
+        Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} are left")) })
+    };
+    let gone = world.stage.watch(2 * world.stage.default_timeout(), format!("the pods of {key} to be gone"), poll).await;
+    gone.map_err(|late| late.undecided_if(Some("the fault did not take effect".into())))?;
+    world.fault.stopped.insert(key, replicas);
+    Ok(())
+}

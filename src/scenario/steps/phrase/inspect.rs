@@ -1,0 +1,83 @@
+//! Finds the mistakes in the parameters of a step, and the objects that it names, without running it.
+
+use super::readable;
+use crate::{
+    rules,
+    scenario::steps::{
+        World,
+        words::{Check, GRAMMAR},
+    },
+};
+use cucumber::{
+    codegen::{
+        StepConstructor, WorldInventory,
+        inventory::{self, Collect},
+    },
+    gherkin::{Step, StepType},
+};
+
+/// The word before a `{string}` that names an object, and the kind of that object.
+const NAMED: [(&str, &str); 9] = [
+    ("Service", "Service"),
+    ("workload", "workload"),
+    ("Redis", "Redis"),
+    ("object", "object"),
+    ("file", "file"),
+    ("Job", "Job"),
+    ("CronJob", "Job"),
+    ("claim", "claim"),
+    ("variant", "variant"),
+];
+
+/// The kind and the name of each object that the step needs.
+///
+/// # Errors
+/// What is wrong with a parameter, and what to write instead.
+pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
+    let expression = match step.ty {
+        StepType::Given => expression::<<World as WorldInventory>::Given>(&step.value),
+        StepType::When => expression::<<World as WorldInventory>::When>(&step.value),
+        StepType::Then => expression::<<World as WorldInventory>::Then>(&step.value),
+    };
+    let strings = GRAMMAR.strings(&expression.unwrap_or_default(), &step.value)?;
+    let check = Check::of_step(&step.value);
+    check.iter().try_for_each(Check::validate)?;
+    let may_be_absent = check.is_some_and(|check| check.is_about_existence());
+    let mut named = Vec::new();
+    for (before, name) in strings {
+        let word = before.trim_end().rsplit(' ').next().unwrap_or_default();
+        if word == "finding" && !rules::ids().contains(&name.as_str()) {
+            return Err(format!("there is no rule {name}; `redis-conformance explain` lists all rules"));
+        }
+        let kind = NAMED.iter().find(|(noun, kind)| *noun == word && !(may_be_absent && ["object", "file"].contains(kind)));
+        named.extend(kind.map(|(_, kind)| (*kind, name)));
+    }
+    Ok(named)
+}
+
+fn expression<S: StepConstructor<World> + Collect>(text: &str) -> Option<String> {
+    inventory::iter::<S>.into_iter().map(|step| step.inner().1()).find(|regex| regex.is_match(text)).map(|regex| readable(regex.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use StepType::{Given, Then, When};
+
+    #[rstest::rstest]
+    #[case(When, r#""PING" is sent to the Service "writes" 3 times"#, r#"Ok([("Service", "writes")])"#)]
+    #[case(Given, r#"Redis "cache" runs"#, r#"Ok([("Redis", "cache")])"#)]
+    #[case(Then, r#"the log of the workload "shop" contains "the Service \"a\"""#, r#"Ok([("workload", "shop")])"#)]
+    #[case(Then, r#"the field "/a" of the object "b" is absent"#, r#"Ok([("object", "b")])"#)]
+    #[case(Then, r#"the object "b" is absent"#, "Ok([])")]
+    #[case(When, r#"the CronJob "a" is run 1000000 times"#, "out of range")]
+    #[case(Then, "the duration of the answer is at most 100", "with a unit")]
+    #[case(Then, "the answer is at most 5m", "write minutes or mb")]
+    #[case(Then, r#"the object "a" is a success"#, "only an answer has a status")]
+    #[case(Then, "Redis recovers within 99999999 seconds", "at most a day")]
+    #[case(Then, r#"there is no finding "nothing""#, "there is no rule nothing")]
+    fn a_step_names_its_objects_or_its_mistake(#[case] ty: StepType, #[case] text: &str, #[case] expected: &str) {
+        let found = format!("{:?}", inspect(&Step::builder().keyword(String::new()).ty(ty).value(text.into()).build()));
+        assert!(found.contains(expected), "{found}");
+    }
+}

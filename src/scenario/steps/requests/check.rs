@@ -1,0 +1,118 @@
+//! The one step that checks an answer, a setting, a log or the manifests.
+
+use super::{
+    Exchange, Requests,
+    judge::judge,
+    patience,
+    send::{Action, Request},
+};
+use crate::{
+    base::wait::{Poll, poll},
+    scenario::steps::{
+        Failure, Step, World,
+        survival::unless_stalled,
+        words::{Check, Comparison, Part, Repetition, Subject, Wait, Which},
+    },
+};
+use cucumber::{gherkin::StepType, given, then};
+use std::time::{Duration, Instant};
+
+/// The shortest time between two repetitions.
+const EVERY: Duration = Duration::from_millis(100);
+
+/// Checks the answers to the last request, or a setting, a log, an object or a file. An error fits only if a step expects it.
+#[given(expr = "{part}{subject} {comparison}{wait}")]
+#[then(expr = "{part}{subject} {comparison}{wait}")]
+async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Step {
+    let check = Check { part, subject, comparison, wait };
+    check.validate().map_err(Failure::broken)?;
+    let mut exchange = match &check.subject {
+        Subject::Answers(which) => last(world, *which)?,
+        Subject::Reading(reading) => {
+            let action = Action::Reading { reading: reading.clone(), may_be_absent: check.is_about_existence() };
+            let request = Request { action, repetition: Repetition::Times(1) };
+            let patience = patience(world, Some(&check));
+            Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step }
+        }
+    };
+    let judged = match wait {
+        Wait::No => exchange.fits(&check, world),
+        Wait::Within(limit) => Box::pin(exchange.repeat_until(&check, limit, world)).await,
+        Wait::For(time) => Box::pin(exchange.repeat_for(&check, time, world)).await,
+    };
+    if wait != Wait::No && matches!(check.subject, Subject::Answers(_)) {
+        exchange.record(world);
+    }
+    let is_timed = wait != Wait::No || check.part == Part::Duration;
+    judged.map_err(|failure| match world.engine.run.as_ref().filter(|_| is_timed) {
+        Some(run) => unless_stalled(run, failure),
+        None => failure,
+    })?;
+    if matches!(check.subject, Subject::Answers(_)) {
+        world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
+    }
+    Ok(())
+}
+
+/// The exchange of the last `Given` or `When`. An answer from before a restart says nothing about the time after it.
+fn last(world: &World, which: Which) -> Step<Exchange> {
+    let steps = &world.stage.case.scenario.steps;
+    let is_current = |exchange: &Exchange| steps.iter().take(world.step).skip(exchange.step + 1).all(|step| step.ty == StepType::Then);
+    let exchange = world.state.get::<Requests>().last.clone().filter(is_current);
+    let exchange = exchange.ok_or_else(|| Failure::broken("there is no answer to check: the last Given or When must be a request"))?;
+    if matches!(which, Which::First | Which::Last) && !matches!(exchange.request.repetition, Repetition::Times(_)) {
+        return Err(Failure::broken("these answers have no order; check each answer, or a number of the answers"));
+    }
+    Ok(exchange)
+}
+
+impl Exchange {
+    fn fits(&mut self, check: &Check, world: &World) -> Step {
+        self.require_answers()?;
+        let rounds = if let Repetition::Times(times) = self.request.repetition { times } else { 1 };
+        let round = self.answers.len().div_ceil(rounds);
+        judge(check, &mut self.answers, round, world.evidence().redactor())
+    }
+
+    /// Sends the request again until the check holds. An answer that comes after the limit does not count.
+    async fn repeat_until(&mut self, check: &Check, limit: Duration, world: &mut World) -> Step {
+        let (began, slowest) = (Instant::now(), self.answers.iter().map(|answer| answer.took).max().unwrap_or_default());
+        self.answers.iter_mut().for_each(|answer| answer.is_expected_error = false);
+        let (spent, mut first) = (|| began.elapsed() + slowest, None);
+        poll(EVERY, async || {
+            if first.is_some() {
+                self.answers = self.request.send(world, Duration::ZERO).await?;
+            }
+            let failure = match self.fits(check, world) {
+                Ok(()) if spent() <= limit => return Ok(Poll::Ready(())),
+                Ok(()) => return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64()))),
+                Err(failure) => failure,
+            };
+            let Some(left) = limit.checked_sub(spent()) else { return Err(failure.after(spent())) };
+            first.get_or_insert(failure);
+            Ok(Poll::Pending("the check to hold".into(), left))
+        })
+        .await?;
+        if let Some(first) = first {
+            world.stage.note(format!("the request was repeated for {:.1} s; at first {first}", spent().as_secs_f64()));
+        }
+        Ok(())
+    }
+
+    /// Sends the request again and again. The check must hold each time.
+    async fn repeat_for(&mut self, check: &Check, time: Duration, world: &mut World) -> Step {
+        let (began, mut rounds) = (Instant::now(), 0);
+        poll(EVERY, async || {
+            let is_last = began.elapsed() >= time;
+            if rounds > 0 {
+                self.answers = self.request.send(world, Duration::ZERO).await?;
+            }
+            rounds += 1;
+            self.fits(check, world).map_err(|failure| failure.after(began.elapsed()))?;
+            Step::Ok(if is_last { Poll::Ready(()) } else { Poll::Pending("the time to pass".into(), time.saturating_sub(began.elapsed())) })
+        })
+        .await?;
+        world.stage.note(format!("the check held {rounds} times in {:.1} s", began.elapsed().as_secs_f64()));
+        Ok(())
+    }
+}

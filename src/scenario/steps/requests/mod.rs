@@ -1,0 +1,234 @@
+//! The general steps: a request goes to an addressee, perhaps several times, and one check judges the answers.
+
+mod addressee;
+mod answer;
+mod check;
+mod field;
+mod judge;
+mod readings;
+mod send;
+
+use crate::{
+    manifest::{ObjectKey, Place},
+    scenario::steps::{
+        Failure, Step, World,
+        application::workloads,
+        data::Data,
+        stage::{
+            admission::admit_clients,
+            jobs, names,
+            services::{services, targets},
+        },
+        words::{Addressee, Check, Comparison, Login, Repetition, Subject, Wait, unescaped},
+    },
+    survival::traffic::{Client, HttpRequest, McpEndpoint},
+};
+use answer::{Answer, Kind, Origin};
+use cucumber::{gherkin, given, when};
+use send::{Action, Call, Leg, Request};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// How long a request waits for a connection that is not expected to open: a Service learns of a ready pod with a delay.
+const ENDPOINT_DELAY: Duration = Duration::from_secs(3);
+/// The most answers of one request that the timeline holds.
+const RECORDED: usize = 50;
+
+/// What these steps share within a scenario.
+#[derive(Default)]
+struct Requests {
+    /// The client pod of each namespace.
+    clients: BTreeMap<String, Arc<Client>>,
+    last: Option<Exchange>,
+}
+
+/// A request with its answers, in the order in which they were asked for.
+#[derive(Clone)]
+struct Exchange {
+    request: Request,
+    answers: Vec<Answer>,
+    /// The index of the last step that sent or checked it.
+    step: usize,
+}
+
+/// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces `$KEY` in the command.
+#[given(expr = "{string} is sent to {addressee}{login}{repetition}")]
+#[when(expr = "{string} is sent to {addressee}{login}{repetition}")]
+async fn a_command_is_sent(world: &mut World, command: String, to: Addressee, login: Login, repetition: Repetition) -> Step {
+    exchange(world, Action::redis(&unescaped(&command), to, login)?, repetition).await
+}
+
+/// The answers of the master to one command.
+pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Answer>> {
+    let request = Request { action: Action::redis(command, Addressee::Master, Login::Usual)?, repetition: Repetition::Times(1) };
+    let patience = world.stage.default_timeout();
+    Box::pin(request.send(world, patience)).await
+}
+
+/// Sends an HTTP request with this method and path. A text below the step is the body, and a table has headers.
+#[given(expr = "{word} {string} is sent to the Service {string}{repetition}")]
+#[when(expr = "{word} {string} is sent to the Service {string}{repetition}")]
+async fn a_request_is_sent(
+    world: &mut World,
+    step: &gherkin::Step,
+    method: String,
+    path: String,
+    service: String,
+    repetition: Repetition,
+) -> Step {
+    if !method.bytes().all(|letter| letter.is_ascii_uppercase()) {
+        return Err(Failure::broken(format!("{method} is not an HTTP method; write it in capitals, such as GET")));
+    }
+    let headers = headers(world, step)?;
+    let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
+    let origin = Origin { title: format!("{method} {url}"), place: Some(place), kind: Kind::Other };
+    let call = Call::Http(client, HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() });
+    exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
+}
+
+/// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON, and a table has headers.
+#[given(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
+#[when(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
+async fn a_tool_is_called(
+    world: &mut World,
+    step: &gherkin::Step,
+    name: String,
+    path: String,
+    service: String,
+    repetition: Repetition,
+) -> Step {
+    let arguments = serde_json::from_str(if body(step).is_empty() { "{}" } else { body(step) }).map(Value::Object);
+    let arguments = arguments.map_err(|error| Failure::broken(format!("the arguments of {name} are not a JSON object: {error}")))?;
+    let headers = headers(world, step)?.into_iter().collect();
+    let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
+    let origin = Origin { title: format!("the tool {name} at {url}"), place: Some(place), kind: Kind::Other };
+    let call = Call::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
+    exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
+}
+
+/// Runs a command with `sh -c` in each container of Redis that is meant, or in the first pod of a workload. Its output is the answer.
+#[given(expr = "the command {string} is run in {addressee}{repetition}")]
+#[when(expr = "the command {string} is run in {addressee}{repetition}")]
+async fn a_command_is_run(world: &mut World, command: String, to: Addressee, repetition: Repetition) -> Step {
+    exchange(world, Action::Shell { script: unescaped(&command), to }, repetition).await
+}
+
+/// Runs a new copy of it now, or a Compose service that ends. Its log is the answer, and its exit code the status.
+#[given(expr = "the Job {string} is run{repetition}")]
+#[when(expr = "the Job {string} is run{repetition}")]
+#[given(expr = "the CronJob {string} is run{repetition}")]
+#[when(expr = "the CronJob {string} is run{repetition}")]
+async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> Step {
+    let job = Box::pin(jobs::prepare(world, &name)).await?;
+    let origin = Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
+    exchange(world, Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()), repetition).await
+}
+
+/// Sends the request and keeps its answers for the checks that follow.
+async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> Step {
+    let next = world.stage.case.scenario.steps.get(world.step + 1).and_then(|step| Check::of_step(&step.value));
+    let next = next.filter(|check| matches!(check.subject, Subject::Answers(_)));
+    let patience = patience(world, next.as_ref());
+    let request = Request { action, repetition };
+    let exchange = Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step };
+    exchange.record(world);
+    // A write that failed unchecked would look like lost data later.
+    if next.is_none() {
+        exchange.require_answers()?;
+        if let Some(failed) = exchange.answers.iter().find(|answer| !answer.status.is_success()) {
+            return Err(judge::unexpected_error(failed, world.evidence().redactor()));
+        }
+    }
+    world.state.get_mut::<Requests>().last = Some(exchange);
+    Ok(())
+}
+
+/// How long a request waits for a connection. A check with a time must not have an outage hidden from it.
+fn patience(world: &World, check: Option<&Check>) -> Duration {
+    match check {
+        Some(Check { wait: Wait::Within(_), .. }) => Duration::ZERO,
+        Some(Check { comparison: Comparison::NoAnswer, .. }) => ENDPOINT_DELAY,
+        Some(Check { wait: Wait::For(_), .. }) if world.fault.began.is_some() => Duration::ZERO,
+        _ => world.stage.default_timeout(),
+    }
+}
+
+impl Exchange {
+    fn require_answers(&self) -> Step {
+        match (&self.request.repetition, self.answers.is_empty()) {
+            (_, false) => Ok(()),
+            (Repetition::EachKey(pattern), true) => {
+                Err(Failure::broken(format!("no key matches \"{pattern}\"; let an earlier step write such keys, or correct the pattern")))
+            }
+            (_, true) => Err(Failure::broken("the request went to no one")),
+        }
+    }
+
+    fn record(&self, world: &World) {
+        let evidence = world.evidence();
+        for answer in self.answers.iter().take(RECORDED) {
+            evidence.timeline("answer", json!({ "text": answer.describe(evidence.redactor()) }));
+        }
+        let text = match &self.answers[..] {
+            [only] => only.text.clone(),
+            several => several.iter().map(|answer| format!("{}:\n{}\n", answer.head(), answer.text)).collect::<Vec<_>>().join("\n"),
+        };
+        evidence.file("answer.txt", text);
+    }
+}
+
+/// The text below a step. The parser keeps the rest of the opening line, such as the `json` of `"""json`.
+fn body(step: &gherkin::Step) -> &str {
+    let text = step.docstring.as_deref().unwrap_or_default();
+    text.split_once('\n').map_or(text, |(_, below)| below).trim()
+}
+
+/// The headers in the table below a step. Learns the passwords in them and in the body.
+fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
+    world.evidence().secrets_of(&json!(body(step)));
+    let rows = step.table.iter().flat_map(|table| &table.rows);
+    rows.map(|row| {
+        let [name, value] = &row[..] else { return Err(Failure::broken("each row of the table needs two cells: a header and its value")) };
+        world.evidence().secrets_of_header(name, value);
+        Ok((name.clone(), value.clone()))
+    })
+    .collect()
+}
+
+/// The way to a path of a Service.
+struct Behind {
+    client: Arc<Client>,
+    url: String,
+    workloads: Vec<ObjectKey>,
+    place: Place,
+}
+
+/// Starts the workloads behind a Service, and a client pod in its namespace.
+async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
+    if !path.starts_with('/') || path.contains(char::is_whitespace) {
+        return Err(Failure::broken(format!("{path:?} is not a path: begin with / and write a space as %20")));
+    }
+    let set = world.stage.set()?;
+    let (service, mut port) = names::service(&set, name)?;
+    let key = service.key();
+    let mut behind: Vec<_> =
+        set.workloads().filter(|workload| workload.lasts() && services(&set, workload).any(|other| other.key() == key)).collect();
+    // The idle half of a blue-green pair stays idle.
+    if behind.iter().any(|workload| workload.replicas() != Some(0)) {
+        behind.retain(|workload| workload.replicas() != Some(0));
+    }
+    let first = behind.first().ok_or_else(|| Failure::broken(format!("{key} selects no workload of the manifests ({})", service.place)))?;
+    // The name of a headless Service leads straight to the pods.
+    if service.json["spec"]["clusterIP"] == "None" {
+        port = targets(&[service], first, port).first().copied().unwrap_or(port);
+    }
+    for workload in &behind {
+        workloads::start(world, workload).await?;
+    }
+    let target = world.stage.target().await?;
+    admit_clients(target.as_ref(), &key.namespace).await?;
+    let client = Data::client_or_new(world.state.get_mut::<Requests>().clients.remove(&key.namespace), target, &key.namespace).await?;
+    world.state.get_mut::<Requests>().clients.insert(key.namespace, Arc::clone(&client));
+    let (workloads, place) = (behind.iter().map(|workload| workload.object.key()).collect(), first.object.place.clone());
+    Ok(Behind { client, url: format!("http://{}:{port}{path}", key.name), workloads, place })
+}

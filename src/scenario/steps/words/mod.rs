@@ -1,0 +1,468 @@
+//! The typed parameters of steps. They are plain data, and run nothing.
+
+mod amount;
+mod grammar;
+
+use crate::{
+    manifest::applications,
+    survival::{run, run::FaultKind, traffic::Kind},
+};
+pub(super) use amount::{NO_SUCH_KEY, Scale, Units, Value};
+use cucumber::Parameter;
+use grammar::Grammar;
+pub(crate) use grammar::Type;
+pub(super) use grammar::unescaped;
+use std::{str::FromStr, time};
+
+macro_rules! quoted {
+    () => {
+        r#""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'"#
+    };
+}
+
+/// The types that Cucumber itself defines.
+pub(crate) const OF_CUCUMBER: [&str; 5] = ["string", "int", "float", "word", ""];
+
+/// Every type of parameter.
+pub(crate) static GRAMMAR: Grammar = Grammar(&[
+    plain::<String>("string", quoted!()),
+    plain::<i64>("int", "-?[0-9]+"),
+    plain::<f64>("float", "[-+.eE0-9]+"),
+    plain::<String>("word", "[^ ]+"),
+    plain::<String>("", ".*"),
+    plain::<Duration>(Duration::NAME, Duration::REGEX),
+    plain::<Value>(
+        "value",
+        concat!(quoted!(), "|-?[0-9][0-9.]*(?:[A-Za-z%]*| (?:ms|s|seconds?|minutes?|hours?|days?|bytes?|percent|[kKmMgGtT]i?[bB]))"),
+    ),
+    Victim::TYPE,
+    Fault::TYPE,
+    Data::TYPE,
+    Amount::TYPE,
+    Use::TYPE,
+    Addressee::TYPE,
+    Login::TYPE,
+    Repetition::TYPE,
+    Part::TYPE,
+    Subject::TYPE,
+    Comparison::TYPE,
+    Wait::TYPE,
+]);
+
+const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static str) -> Type {
+    Type {
+        name,
+        forms: &[],
+        pattern,
+        validate: |text| text.parse::<T>().map(drop).map_err(|error| format!("{text}: {}", error.to_string())),
+    }
+}
+
+/// Streams with a group, and with entries that were delivered and never acknowledged.
+pub(super) const STREAMS: run::Data = run::Data { kind: Kind::Streams, keys: &[(0, "stream:")] };
+
+/// Makes a type a parameter with these forms. `$next` yields the parameters within a form.
+macro_rules! forms {
+    ($name:ident = $id:literal, $next:ident { $($form:literal => $value:expr,)* }) => {
+        impl $name {
+            const TYPE: Type = Type { name: $id, forms: &[$($form),*], pattern: "", validate: |text| text.parse::<Self>().map(drop) };
+        }
+
+        impl Parameter for $name {
+            const NAME: &'static str = $id;
+            // `codegen` takes the pattern from the grammar.
+            const REGEX: &'static str = "";
+        }
+
+        impl FromStr for $name {
+            type Err = String;
+
+            fn from_str(text: &str) -> Result<Self, String> {
+                let found = Self::TYPE.forms.iter().find_map(|form| Some((*form, GRAMMAR.read(form, text)?)));
+                let (form, $next) = &mut found.ok_or_else(|| format!("{text:?} is no {}", $id))?;
+                Ok(match *form {
+                    $($form => $value,)*
+                    other => return Err(format!("{other} has no meaning: {:?}", $next)),
+                })
+            }
+        }
+    };
+}
+
+/// Defines a parameter that is one of several texts.
+macro_rules! one_of {
+    ($name:ident($inner:ty) = $id:literal { $($form:literal => $value:expr,)* }) => {
+        #[derive(Clone, Copy, Debug)]
+        pub(super) struct $name(pub(super) $inner);
+
+        forms!($name = $id, next { $($form => Self($value),)* });
+    };
+}
+
+one_of!(Use(applications::Use) = "use" {
+    "cache" => applications::Use::Cache,
+    "queue" => applications::Use::Queue,
+    "store" => applications::Use::Store,
+});
+
+one_of!(Victim(run::Victim) = "victim" {
+    "Redis" => run::Victim::Redis,
+    "the master" => run::Victim::Master,
+    "the old master" => run::Victim::OldMaster,
+    "a replica" => run::Victim::Replica,
+    "a Sentinel" => run::Victim::Sentinel,
+});
+
+one_of!(Fault(FaultKind) = "fault" {
+    "killed" => FaultKind::Kill,
+    "terminated" => FaultKind::Terminate,
+    "deleted" => FaultKind::Delete,
+    "force-deleted" => FaultKind::ForceDelete,
+    "frozen" => FaultKind::Freeze,
+    "stopped" => FaultKind::Stop,
+    "isolated" => FaultKind::Isolate,
+});
+
+one_of!(Data(run::Data) = "data" {
+    "keys" => run::Data::KEYS,
+    "streams" => STREAMS,
+});
+
+one_of!(Amount(bool) = "amount" {
+    "no" => false,
+    "all" => true,
+});
+
+/// Who gets a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Addressee {
+    /// On a Cluster, the owner of the command's key.
+    Master,
+    OldMaster,
+    EachMaster,
+    EachReplica,
+    EachRedis,
+    EachSentinel,
+    /// A workload or a pod.
+    Named(String),
+    Service(String),
+    Workload(String),
+}
+
+forms!(Addressee = "addressee", next {
+    "the master" => Self::Master,
+    "Redis" => Self::Master,
+    "the old master" => Self::OldMaster,
+    "each master" => Self::EachMaster,
+    "each replica" => Self::EachReplica,
+    "each Redis" => Self::EachRedis,
+    "each Sentinel" => Self::EachSentinel,
+    "Redis {string}" => Self::Named(next.string()),
+    "the Service {string}" => Self::Service(next.string()),
+    "the workload {string}" => Self::Workload(next.string()),
+});
+
+/// How a connection differs from that of the deployment's own clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Login {
+    Usual,
+    Database(usize),
+    As { user: Option<String>, password: Option<String> },
+}
+
+forms!(Login = "login", next {
+    "" => Self::Usual,
+    " in database {int}" => Self::Database(next.count(0, 65_535)?),
+    " without a password" => Self::As { user: None, password: None },
+    " with the password {string}" => Self::As { user: None, password: Some(next.string()) },
+    " as {string} with the password {string}" => Self::As { user: Some(next.string()), password: Some(next.string()) },
+});
+
+/// The most requests of one step, and the most keys that it looks at.
+pub(super) const MOST_REQUESTS: usize = 10_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Repetition {
+    Times(usize),
+    AtOnce(usize),
+    /// A pattern as `SCAN` takes it.
+    EachKey(String),
+}
+
+forms!(Repetition = "repetition", next {
+    "" => Self::Times(1),
+    " {int} times" => Self::Times(next.count(1, MOST_REQUESTS)?),
+    " {int} times at once" => Self::AtOnce(next.count(1, 1000)?),
+    " for each key that matches {string}" => Self::EachKey(next.string()),
+});
+
+/// The part of an answer that a check looks at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Part {
+    Whole,
+    /// A JSON pointer or a name.
+    Field(String),
+    Header(String),
+    Duration,
+    Length,
+}
+
+forms!(Part = "part", next {
+    "" => Self::Whole,
+    "the field {string} of " => Self::Field(next.string()),
+    "the header {string} of " => Self::Header(next.string()),
+    "the duration of " => Self::Duration,
+    "the length of " => Self::Length,
+});
+
+/// What a check looks at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// Of the last request.
+    Answers(Which),
+    Reading(Reading),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Which {
+    Each,
+    First,
+    Last,
+    /// The least and the most that may fit.
+    Count(usize, usize),
+    /// Not the answers, but how many there are.
+    Number,
+}
+
+/// A request that changes nothing, so that a check can make it itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reading {
+    Setting(String, Addressee),
+    Log(Addressee),
+    Object(String),
+    File(String),
+}
+
+forms!(Subject = "subject", next {
+    "the answer" => Self::Answers(Which::Each),
+    "each answer" => Self::Answers(Which::Each),
+    "the first answer" => Self::Answers(Which::First),
+    "the last answer" => Self::Answers(Which::Last),
+    "{int} of the answers" => Self::Answers(next.count(0, MOST_REQUESTS).map(|count| Which::Count(count, count))?),
+    "at least {int} of the answers" => Self::Answers(Which::Count(next.count(1, MOST_REQUESTS)?, usize::MAX)),
+    "at most {int} of the answers" => Self::Answers(Which::Count(0, next.count(0, MOST_REQUESTS)?)),
+    "none of the answers" => Self::Answers(Which::Count(0, 0)),
+    "the number of answers" => Self::Answers(Which::Number),
+    "the setting {string} of {addressee}" => Self::Reading(Reading::Setting(next.string(), next.parse()?)),
+    "the log of {addressee}" => Self::Reading(Reading::Log(next.parse()?)),
+    "the object {string}" => Self::Reading(Reading::Object(next.string())),
+    "the file {string}" => Self::Reading(Reading::File(next.string())),
+});
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Comparison {
+    Is(Value),
+    IsNot(Value),
+    Contains(String),
+    Lacks(String),
+    Matches(String),
+    /// Both ends belong to it.
+    Range(Option<Value>, Option<Value>),
+    Present,
+    Absent,
+    /// The value, and its JSON pointer.
+    HasAt(Value, String),
+    Success,
+    /// A text that the error contains.
+    Error(String),
+    Status(usize),
+    NoAnswer,
+}
+
+forms!(Comparison = "comparison", next {
+    "is {value}" => Self::Is(next.parse()?),
+    "is not {value}" => Self::IsNot(next.parse()?),
+    "contains {string}" => Self::Contains(searched(next.string())?),
+    "does not contain {string}" => Self::Lacks(next.string()),
+    "matches {string}" => Self::Matches(next.string()),
+    "is at least {value}" => Self::Range(Some(next.parse::<Value>()?.bound()?), None),
+    "is at most {value}" => Self::Range(None, Some(next.parse::<Value>()?.bound()?)),
+    "is between {value} and {value}" => next.parse::<Value>()?.up_to(next.parse()?).map(|(low, high)| Self::Range(Some(low), Some(high)))?,
+    "is present" => Self::Present,
+    "is absent" => Self::Absent,
+    "has {string} at {string}" => Self::HasAt(Value::text(next.string()), pointer(next.string())?),
+    "is a success" => Self::Success,
+    "is an error" => Self::Error(String::new()),
+    "is the error {string}" => Self::Error(next.string()),
+    "has status {int}" => Self::Status(next.count(0, 999)?),
+    "does not arrive" => Self::NoAnswer,
+});
+
+impl Comparison {
+    pub(super) fn is_about_status(&self) -> bool {
+        matches!(self, Self::Success | Self::Error(_) | Self::Status(_) | Self::NoAnswer)
+    }
+}
+
+fn searched(text: String) -> Result<String, String> {
+    if text.is_empty() { Err("every text contains \"\", so this check cannot fail; name the text to look for".into()) } else { Ok(text) }
+}
+
+fn pointer(text: String) -> Result<String, String> {
+    if text.is_empty() || text.starts_with('/') {
+        Ok(text)
+    } else {
+        Err(format!("{text} is not a JSON pointer; write it like /items/0/name"))
+    }
+}
+
+/// Whether a check repeats its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    No,
+    /// Until the check holds.
+    Within(time::Duration),
+    /// It must hold each time.
+    For(time::Duration),
+}
+
+forms!(Wait = "wait", next {
+    "" => Self::No,
+    " within {duration}" => Self::Within(next.parse::<Duration>()?.0),
+    " for {duration}" => Self::For(next.parse::<Duration>()?.0),
+});
+
+/// The parameters of the step that checks.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Check {
+    pub(super) part: Part,
+    pub(super) subject: Subject,
+    pub(super) comparison: Comparison,
+    pub(super) wait: Wait,
+}
+
+impl Check {
+    /// `None` for any other step, and for one with a bad parameter.
+    pub(super) fn of_step(text: &str) -> Option<Self> {
+        let mut next = GRAMMAR.read("{part}{subject} {comparison}{wait}", text)?;
+        Some(Self { part: next.parse().ok()?, subject: next.parse().ok()?, comparison: next.parse().ok()?, wait: next.parse().ok()? })
+    }
+
+    /// Fails for parameters that make no sense together.
+    pub(super) fn validate(&self) -> Result<(), String> {
+        const AMBIGUOUS: &str = "the unit m is ambiguous here; write minutes or mb";
+        let is_of_answers = matches!(self.subject, Subject::Answers(which) if which != Which::Number);
+        let is_about_whole = self.comparison.is_about_status() || matches!(self.comparison, Comparison::HasAt(..));
+        let problem = match (&self.part, &self.comparison) {
+            (Part::Header(_) | Part::Duration, _) if !is_of_answers => "only an answer has a header or a duration",
+            (_, comparison) if comparison.is_about_status() && !is_of_answers => "only an answer has a status; compare the value instead",
+            (part, _) if *part != Part::Whole && is_about_whole => "this comparison is about the whole answer; leave the part out",
+            (_, Comparison::Range(low, high)) if is_of_answers && low.iter().chain(high).any(Value::is_ambiguous) => AMBIGUOUS,
+            (_, Comparison::Is(value) | Comparison::IsNot(value)) if is_of_answers && value.is_ambiguous() => AMBIGUOUS,
+            (Part::Duration, Comparison::Range(low, high)) if low.iter().chain(high).all(|end| end.is_time() || end.text == "0") => {
+                return Ok(());
+            }
+            (Part::Duration, _) => "a duration needs a limit with a unit, such as: is at most 100 ms",
+            _ => return Ok(()),
+        };
+        Err(problem.into())
+    }
+
+    /// Whether it sets only an upper limit for errors, or for a status.
+    pub(super) fn forbids_a_status(&self) -> bool {
+        matches!(self.subject, Subject::Answers(Which::Count(0, _)))
+            && matches!(self.comparison, Comparison::Error(_) | Comparison::Status(_))
+    }
+
+    /// The part that is compared.
+    pub(super) fn looks_at(&self) -> Part {
+        if let Comparison::HasAt(_, pointer) = &self.comparison { Part::Field(pointer.clone()) } else { self.part.clone() }
+    }
+
+    /// Whether it asks if its whole subject exists.
+    pub(super) fn is_about_existence(&self) -> bool {
+        self.part == Part::Whole && matches!(self.comparison, Comparison::Present | Comparison::Absent)
+    }
+}
+
+/// `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour`.
+#[derive(Clone, Copy, Debug, Parameter)]
+#[param(name = "duration", regex = r"[0-9]+(?:\.[0-9]+)? ?(?:ms|s|seconds?|minutes?|hours?)")]
+pub(super) struct Duration(pub(super) time::Duration);
+
+impl FromStr for Duration {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        const LONGEST: f64 = 86_400.0;
+        let seconds = amount::seconds(text).filter(|seconds| (0.0..=LONGEST).contains(seconds));
+        seconds.map(|seconds| Self(time::Duration::from_secs_f64(seconds))).ok_or_else(|| "write a time of at most a day".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::{prelude::*, sample::select};
+    use rstest::rstest;
+
+    /// The expression with an example for each parameter. `picks` choose the forms.
+    fn example(expression: &str, picks: &mut impl Iterator<Item = usize>, text: &str) -> String {
+        let mut spelled = expression.to_owned();
+        while !GRAMMAR.choices(&spelled).is_empty() {
+            spelled = GRAMMAR.spelled(&spelled, |_, forms| forms[picks.next().unwrap_or(0) % forms.len()]);
+        }
+        let string = format!("\"/{}\"", text.replace('"', "\\\""));
+        spelled.replace("{int}", "3").replace("{value}", "8gb").replace("{duration}", "2 seconds").replace("{string}", &string)
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded(256))]
+
+        #[test]
+        fn a_duration_is_read_in_any_unit_or_refused(
+            number in prop_oneof![0..2000u64, any::<u64>()],
+            gap in select(&["", " "][..]),
+            unit in select(&[("ms", 1), ("s", 1000), ("second", 1000), ("seconds", 1000), ("minutes", 60_000), ("hour", 3_600_000)][..]),
+        ) {
+            let read = format!("{number}{gap}{}", unit.0).parse::<Duration>().ok().map(|read| (read.0.as_micros() + 500) / 1000);
+            prop_assert_eq!(read, Some(u128::from(number) * unit.1).filter(|ms| *ms <= 86_400_000));
+        }
+
+        #[test]
+        fn every_combination_of_forms_is_a_check_whose_texts_stay_whole(
+            picks in prop::collection::vec(0..100usize, 5),
+            text in "( is | of | within 1 s|\"|'|a|é)*",
+        ) {
+            let expression = "{part}{subject} {comparison}{wait}";
+            let step = example(expression, &mut picks.into_iter(), &text);
+            prop_assert!(Check::of_step(&step).is_some(), "{step}");
+            for (_, string) in GRAMMAR.strings(expression, &step).expect("valid") {
+                prop_assert_eq!(string, format!("/{text}"));
+            }
+        }
+    }
+
+    #[rstest]
+    #[case("{repetition}", " 1000000 times", "1000000 is out of range; write 1 to 10000")]
+    #[case("{repetition}", " 0 times", "out of range")]
+    #[case("{repetition}", " 5000 times at once", "write 1 to 1000")]
+    #[case("{subject}", "at least 0 of the answers", "out of range")]
+    #[case("{comparison}", "is at least \"many\"", "\"many\" is no number")]
+    #[case("{comparison}", "is 12parsecs", "12parsecs is no number")]
+    #[case("{comparison}", "is between 5 and 1", "is above")]
+    #[case("{comparison}", "is between 1 and 2 minutes", "give both a unit")]
+    #[case("{comparison}", "contains \"\"", "cannot fail")]
+    #[case("{wait}", " within 25 hours", "at most a day")]
+    fn a_bad_parameter_is_refused_with_the_remedy(#[case] expression: &str, #[case] text: &str, #[case] expected: &str) {
+        let error = GRAMMAR.strings(expression, text).expect_err("refused");
+        assert!(error.contains(expected), "{error}");
+    }
+
+    #[test]
+    fn verbs_may_be_plural() {
+        let check = |text| Check::of_step(text).map(|check| check.comparison);
+        assert_eq!(check("2 of the answers have status 200"), Some(Comparison::Status(200)));
+        assert_eq!(check("2 of the answers do not contain \"a\""), Some(Comparison::Lacks("a".into())));
+    }
+}

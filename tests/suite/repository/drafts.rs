@@ -1,0 +1,153 @@
+//! What `init` writes runs, and of a document it ticks only what a scenario has tried.
+
+use super::Repository;
+use rstest::rstest;
+use serde_json::{Value, json};
+
+fn redis(namespace: &str) -> String {
+    format!(
+        "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{name: redis, namespace: {namespace}}}
+spec:
+  serviceName: redis
+  selector: {{matchLabels: {{app: redis}}}}
+  template:
+    metadata: {{labels: {{app: redis}}}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7.0
+        args: [--appendonly, 'yes', --maxmemory, 32mb, --requirepass, made-up-pass-1]
+        volumeMounts: [{{name: data, mountPath: /data}}]
+  volumeClaimTemplates: [{{metadata: {{name: data}}, spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}}}]
+"
+    )
+}
+
+const DOCUMENT: &str = "Redis for the shop
+==================
+
+Baskets
+-------
+
+### \"Data\"
+
+Baskets survive a restart of Redis. They expire after a day.
+
+```sh
+# Data
+redis-cli TTL basket:1
+```
+
+## Limits
+
+### Data
+
+`maxmemory` is 64mb.
+
+## Access
+
+Redis requires a password. It is never exposed outside the cluster.
+
+## Staff
+
+Rule: staff log in with the password made-up-pass-1, see the section \"Keys\".
+
+## Backup
+
+```sh
+redis-cli BGSAVE
+```
+
+## Troubleshooting
+
+Data is lost on restart.
+
+## Known limitations
+
+- Eviction
+";
+
+fn standings(report: &Value) -> Value {
+    report["guarantees"].as_array().expect("guarantees").iter().map(|one| json!([one["promise"], one["standing"]])).collect()
+}
+
+#[test]
+fn each_scenario_gets_a_verdict_and_no_draft_a_tick() {
+    let repository = Repository::of(&[("k8s/redis.yaml", &redis("shop")), ("docs/redis.md", DOCUMENT)]);
+    repository.run("init --document docs/redis.md").is(0, &["Rules with a scenario: 5; drafts, which are not tested: 5"]);
+    let run = repository.run("verify my-redis --format json");
+    let expected = json!([
+        ["Acknowledged writes survive when Redis is deleted", "holds"],
+        ["They expire after a day", "undecided"],
+        ["Redis runs with maxmemory 64mb", "violated"],
+        ["The section Data means what its scenarios try, and promises no more", "undecided"],
+        ["Redis refuses clients without a password", "holds"],
+        ["No object exposes Redis to the outside", "holds"],
+        ["The section Access means what its scenarios try, and promises no more", "undecided"],
+        ["Rule: staff log in with the password [redacted], see the section \"Keys\"", "undecided"],
+        ["A finished snapshot by BGSAVE holds every acknowledged write", "holds"],
+        ["The section Backup means what its scenarios try, and promises no more", "undecided"],
+    ]);
+    assert_eq!(standings(&run.json()), expected, "{}", run.output);
+    assert!(!run.output.contains("section-"), "{}", run.output);
+}
+
+#[test]
+fn line_ends_and_a_byte_order_mark_change_nothing() {
+    let [plain, of_windows] = [DOCUMENT.to_owned(), format!("\u{feff}{}", DOCUMENT.replace('\n', "\r\n"))].map(|text| {
+        let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("redis.md", &text)]);
+        repository.shell("redis-conformance init --document redis.md >&2 && cat redis.feature").stdout
+    });
+    assert!(plain.contains("Section \"Baskets > 'Data'\" of the document \"redis.md\"."), "{plain}");
+    assert!(plain.contains("    # From: Baskets survive a restart of Redis\n"), "{plain}");
+    assert_eq!(plain, of_windows);
+}
+
+#[test]
+fn files_of_an_earlier_init_stay() {
+    let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("redis.md", DOCUMENT)]);
+    repository.run("init").passes();
+    repository.commit();
+    repository.run("init --document redis.md").is(0, &["Wrote redis-2.feature", "It needs this system", "documents: [\"redis.md\"]"]);
+    repository.run("init --document redis.md").is(0, &["Wrote redis-3.feature"]);
+    repository.shell("git diff --exit-code").passes();
+    repository.shell("rm redis.feature && redis-conformance init --document redis.md").is(0, &["Wrote redis.feature"]);
+}
+
+#[rstest]
+#[case::missing("none.md", 2, "does not exist")]
+#[case::without_headings("redis.yaml", 2, "has no heading")]
+#[case::without_promises("other.md", 0, "no promise about Redis was found")]
+fn a_document_that_gives_no_rule_is_named(#[case] file: &str, #[case] code: i32, #[case] text: &str) {
+    let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("other.md", "# Shop\n\nOrders survive a restart.\n")]);
+    repository.run(&format!("init --document {file}")).is(code, &[file, text]);
+    assert_eq!(repository.root().join("redis.feature").exists(), code == 0);
+}
+
+#[test]
+fn a_name_in_two_namespaces_is_told_apart() {
+    let repository = Repository::of(&[("redis.yaml", &format!("{}---\n{}", redis("live"), redis("trial")))]);
+    repository.shell("redis-conformance init && cat redis.feature").is(0, &["Given Redis \"live/redis\" runs"]);
+    repository.run("verify my-redis --guarantee REDIS-1").passes();
+}
+
+#[test]
+fn the_system_has_the_values_that_turned_redis_on() {
+    let template = format!("{{{{- if .Values.cache }}}}\n{}{{{{- end }}}}\n", redis("shop"));
+    let repository =
+        Repository::of(&[("chart/Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n"), ("chart/templates/a.yaml", &template)]);
+    repository.run("init --set cache=true,auth.password=made-up-2").is(0, &["A secret of --set is not written"]);
+    repository.shell("cat redis-conformance.yaml && ! grep made-up redis-conformance.yaml").is(0, &["# A secret is left out"]);
+    repository.run("verify my-redis --guarantee REDIS-1").passes();
+}
+
+#[test]
+fn the_system_has_the_override_file_of_compose() {
+    let more = "services:\n  redis:\n    command: redis-server --appendonly yes\n";
+    let repository = Repository::of(&[("compose.yaml", "services:\n  redis: {image: 'redis:7.0'}\n"), ("compose.override.yaml", more)]);
+    repository
+        .shell("redis-conformance init && cat redis-conformance.yaml")
+        .is(0, &[r#"manifests: ["compose.yaml","compose.override.yaml"]"#]);
+}
