@@ -88,11 +88,13 @@ impl Access {
 
     /// The login that worked for the pod with this uid; its host is arbitrary.
     pub(crate) fn known(&self, uid: &str) -> Option<Endpoint> {
-        self.earlier_at(uid).or_else(|| self.granted.get().map(|granted| granted.endpoint.clone()))
+        self.confirmed(uid).or_else(|| Some(self.earlier.borrow().as_ref()?.0.endpoint.clone()))
     }
 
-    fn earlier_at(&self, uid: &str) -> Option<Endpoint> {
-        self.earlier.borrow().as_ref().filter(|(_, uids)| uids.contains(uid)).map(|(granted, _)| granted.endpoint.clone())
+    fn confirmed(&self, uid: &str) -> Option<Endpoint> {
+        let earlier = self.earlier.borrow();
+        let earlier = earlier.as_ref().filter(|(_, uids)| uids.contains(uid)).map(|(granted, _)| granted);
+        earlier.or(self.granted.get()).map(|granted| granted.endpoint.clone())
     }
 
     /// What keys must start with; empty unless an ACL key pattern restricts the user.
@@ -101,7 +103,7 @@ impl Access {
         self.granted.get().or(earlier.as_ref().map(|(granted, _)| granted)).map(|granted| granted.prefix.clone()).unwrap_or_default()
     }
 
-    /// Tries the earlier login at a pod that refuses the one of the manifests.
+    /// Tries the earlier login. It counts for this pod alone, because the next one may have a new password.
     async fn try_earlier(&self, client: &Client, uid: &str, host: &str) -> Result<Option<Endpoint>, TrafficError> {
         let earlier = self.earlier.borrow().as_ref().map(|(granted, _)| granted.endpoint.at(host, granted.endpoint.port));
         let Some(endpoint) = earlier else { return Ok(None) };
@@ -119,8 +121,11 @@ impl Access {
         };
         let ready = |granted: &Granted| Ok(Login::Ready(Box::new(granted.endpoint.at(host, granted.endpoint.port))));
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
-        if let Some(known) = self.known(uid) {
+        if let Some(known) = self.confirmed(uid) {
             return Ok(Login::Ready(Box::new(known.at(host, known.port))));
+        }
+        if let Some(earlier) = self.try_earlier(client, uid, host).await? {
+            return Ok(Login::Ready(Box::new(earlier)));
         }
         let material = match &self.material {
             Ok(material) => material.clone(),
@@ -139,9 +144,6 @@ impl Access {
             Err(Failed::Transport(why)) => (why, &["tls-port"], "`ca-file`, `cert-file` and `key-file`"),
             Err(Failed::Rejected(why)) => (why, &["aclfile", "user", "requirepass"], "`username` and `password-env` or `password-file`"),
         };
-        if let Some(earlier) = self.try_earlier(client, uid, host).await? {
-            return Ok(Login::Ready(Box::new(earlier)));
-        }
         let since = *self.refusing.borrow_mut().entry(name.clone()).or_insert_with(Instant::now);
         let why = self.redactor.text(&why);
         if started < since + CONFIRM_AFTER {
