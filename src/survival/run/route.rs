@@ -117,7 +117,12 @@ impl Run {
 
     /// The Service through which applications reach the first master, with its login.
     pub(crate) async fn service(&self) -> Result<Option<Endpoint>> {
-        let login = self.deployment.endpoint(&self.master())?;
+        // The masters of a Cluster may listen on different ports, so the login must be that of the Service's own.
+        let first = self.observation.borrow().before.view.master(None).cloned();
+        let mut login = self.deployment.endpoint(&self.master())?;
+        if let Some(first) = first.filter(|first| first.workload != self.master().workload) {
+            login = self.deployment.endpoint(&first)?;
+        }
         Ok(ServicePort::of_clients(&self.services().await?).map(|service| through(&login, service)))
     }
 

@@ -228,6 +228,26 @@ fn a_rollout_changes_the_password_and_keeps_the_data() {
 }
 
 #[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn each_node_of_a_compose_cluster_may_have_its_own_port() {
+    let options = "--cluster-enabled yes --protected-mode no";
+    let node = |n| format!("  n{n}: {{image: 'redis:7', command: redis-server --port 700{n} {options}}}\n");
+    let create = "until redis-cli --cluster create n1:7001 n2:7002 n3:7003 --cluster-yes; do sleep 1; done";
+    let create = format!("  create: {{image: 'redis:7', command: [sh, -c, '{create}']}}\n");
+    let compose = format!("services:\n{}{create}", [1, 2, 3].map(node).concat());
+    let steps = "Given Redis runs\nWhen \"PING\" is sent to each master\nThen the number of answers is 3";
+    Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n"), ("compose.yaml", compose), &[]).stands(&["holds"]);
+}
+
+#[test]
+fn a_volume_of_compose_is_called_as_in_its_file() {
+    let (file, compose) = in_compose(AOF);
+    let steps = "Given Redis runs\nThen the directory in which Redis saves lies on the claim \"shop_data\"";
+    let compose = compose.replace("data:/data", "shop_data:/data").replace("  data:", "  shop_data:");
+    Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n"), (file, compose), &[]).stands(&["holds"]);
+}
+
+#[test]
 fn a_fixed_address_of_compose_is_not_tested() {
     let master = "master: {image: 'redis:7', networks: {own: {ipv4_address: 10.9.8.7}}}";
     let replica = "replica: {image: 'redis:7', command: redis-server --replicaof 10.9.8.7 6379, networks: [own]}";

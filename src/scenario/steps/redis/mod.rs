@@ -9,7 +9,7 @@ use crate::{
         products,
         wait::{Look, Until},
     },
-    manifest::{json, roles::Data},
+    manifest::{Object, json, roles::Data},
     scenario::steps::{
         Failure, Step, World,
         stage::{live::volume_at, names},
@@ -118,8 +118,11 @@ async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> St
 /// Whether a path of the running Redis container lies on the claim, by the live pod's own mounts.
 async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
     let (pod, redis) = (world.stage.redis_pod().await?, world.stage.redis()?);
+    let set = world.stage.set()?;
+    // A volume of Compose has another name as a claim.
+    let name = set.of_kind("PersistentVolumeClaim").find(|object| object.is_called(claim)).map_or(claim, Object::name);
     let seen = match volume_at(&pod, &redis.container, directory) {
-        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == claim => return Ok(()),
+        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == name => return Ok(()),
         Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
         None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
