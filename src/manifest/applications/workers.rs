@@ -25,7 +25,7 @@ impl Object {
     /// Whether `NAME`, `KIND/NAME` or `NAMESPACE/NAME` means this object.
     pub(crate) fn is_called(&self, name: &str) -> bool {
         let mut parts = name.rsplit('/');
-        parts.next().is_some_and(|name| name == self.name() || name == self.written_name())
+        parts.next().is_some_and(|name| name == self.name() || name == self.written_name() || self.is_of_volume(name))
             && parts.all(|part| part == self.namespace() || part.eq_ignore_ascii_case(self.kind()))
     }
 }

@@ -19,7 +19,7 @@ use material::Material;
 use probe::{Failed, Granted};
 use std::{
     cell::{OnceCell, RefCell},
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -49,8 +49,8 @@ pub(crate) struct Access {
     /// What is known before a pod runs, or why the config file's login cannot be read.
     material: Result<Material, String>,
     granted: OnceCell<Granted>,
-    /// The login from before the manifests changed, and the uids of the pods that still have it.
-    earlier: RefCell<Option<(Granted, BTreeSet<String>)>>,
+    /// The login from before the manifests changed, and the pods that still have it: uid → restarts so far.
+    earlier: RefCell<Option<(Granted, BTreeMap<String, i32>)>>,
     /// Pod name → since when it has refused every attempt.
     refusing: RefCell<BTreeMap<String, Instant>>,
 }
@@ -83,7 +83,7 @@ impl Access {
     /// Keeps the login of the earlier manifests for pods that have not been replaced yet.
     pub(crate) fn succeed(&self, earlier: &Self) {
         let last = earlier.granted.get().cloned().or_else(|| Some(earlier.earlier.take()?.0));
-        self.earlier.replace(last.map(|granted| (granted, BTreeSet::new())));
+        self.earlier.replace(last.map(|granted| (granted, BTreeMap::new())));
     }
 
     /// The login that worked for the pod with this uid; its host is arbitrary.
@@ -93,7 +93,7 @@ impl Access {
 
     fn confirmed(&self, uid: &str) -> Option<Endpoint> {
         let earlier = self.earlier.borrow();
-        let earlier = earlier.as_ref().filter(|(_, uids)| uids.contains(uid)).map(|(granted, _)| granted);
+        let earlier = earlier.as_ref().filter(|(_, uids)| uids.contains_key(uid)).map(|(granted, _)| granted);
         earlier.or(self.granted.get()).map(|granted| granted.endpoint.clone())
     }
 
@@ -104,13 +104,13 @@ impl Access {
     }
 
     /// Tries the earlier login. It counts for this pod alone, because the next one may have a new password.
-    async fn try_earlier(&self, client: &Client, uid: &str, host: &str) -> Result<Option<Endpoint>, TrafficError> {
+    async fn try_earlier(&self, client: &Client, uid: &str, restarts: i32, host: &str) -> Result<Option<Endpoint>, TrafficError> {
         let earlier = self.earlier.borrow().as_ref().map(|(granted, _)| granted.endpoint.at(host, granted.endpoint.port));
         let Some(endpoint) = earlier else { return Ok(None) };
         if !client.command_within(&endpoint, &["PING"], Limits::default()).await?.is_pong() {
             return Ok(None);
         }
-        self.earlier.borrow_mut().iter_mut().for_each(|(_, uids)| _ = uids.insert(uid.to_owned()));
+        self.earlier.borrow_mut().iter_mut().for_each(|(_, uids)| _ = uids.insert(uid.to_owned(), restarts));
         Ok(Some(endpoint))
     }
 
@@ -121,10 +121,15 @@ impl Access {
         };
         let ready = |granted: &Granted| Ok(Login::Ready(Box::new(granted.endpoint.at(host, granted.endpoint.port))));
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+        // A container that restarts reads its password again.
+        let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let restarts: i32 =
+            containers.filter(|container| container.name == self.server.id.name).map(|container| container.restart_count).sum();
+        self.earlier.borrow_mut().iter_mut().for_each(|(_, uids)| uids.retain(|other, then| other != uid || *then == restarts));
         if let Some(known) = self.confirmed(uid) {
             return Ok(Login::Ready(Box::new(known.at(host, known.port))));
         }
-        if let Some(earlier) = self.try_earlier(client, uid, host).await? {
+        if let Some(earlier) = self.try_earlier(client, uid, restarts, host).await? {
             return Ok(Login::Ready(Box::new(earlier)));
         }
         let material = match &self.material {

@@ -112,6 +112,11 @@ impl Object {
             || self.annotation(super::VOLUME)?.strip_prefix("volume ")?.split(',').next().filter(|name| allowed(name) == self.name());
         if self.is_of_compose() { self.service_name() } else { self.annotation(HOST).or_else(volume).unwrap_or(self.name()) }
     }
+
+    /// Whether it is the claim for the volume with this key in a Compose file.
+    pub(crate) fn is_of_volume(&self, key: &str) -> bool {
+        self.annotation(super::VOLUME).is_some() && allowed(key) == self.name()
+    }
 }
 
 #[cfg(test)]

@@ -67,8 +67,11 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
         return Err(Failure::violated_at(workload.place_of(&read_only), format!("the data directory {} is mounted read-only", data.dir))
             .fixed_by("Remove `readOnly` from the mount."));
     }
+    let set = world.stage.set()?;
+    let is_meant =
+        |name: &str| name == claim || set.of_kind("PersistentVolumeClaim").any(|own| own.name() == name && own.is_called(&claim));
     match redis.claim() {
-        Some(name) if name == claim => Ok(()),
+        Some(name) if is_meant(name) => Ok(()),
         Some(name) => Err(Failure::violated_at(data.place.clone(), format!("the data directory {} is on the claim {name}", data.dir))),
         None => {
             let place = if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };

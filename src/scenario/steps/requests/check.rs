@@ -102,10 +102,12 @@ impl Exchange {
     /// Sends the request again and again. The check must hold each time.
     async fn repeat_for(&mut self, check: &Check, time: Duration, world: &mut World) -> Step {
         let (began, mut rounds) = (Instant::now(), 0);
+        let expected: Vec<_> = self.answers.iter().filter(|answer| answer.is_expected_error).map(|answer| answer.status).collect();
         poll(EVERY, async || {
             let is_last = began.elapsed() >= time;
             if rounds > 0 {
                 self.answers = self.request.send(world, Duration::ZERO).await?;
+                self.answers.iter_mut().for_each(|answer| answer.is_expected_error = expected.contains(&answer.status));
             }
             rounds += 1;
             self.fits(check, world).map_err(|failure| failure.after(began.elapsed()))?;

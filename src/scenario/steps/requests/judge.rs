@@ -110,12 +110,12 @@ fn fit(check: &Check, answer: &Answer, redactor: &Redactor) -> Step<Fit> {
         if let Some(doubt) = doubt(check, answer) {
             return Err(Failure::broken(format!("{missing}; {doubt}")));
         }
+        // A mistyped name must not pass.
+        let would_pass = matches!(check.comparison, Comparison::IsNot(_) | Comparison::Lacks(_))
+            || matches!(check.subject, Subject::Answers(Which::Count(0, _))) && check.comparison != Comparison::Present;
         return match check.comparison {
             Comparison::Absent => Ok(Fit::Yes),
-            // A mistyped name must not pass.
-            Comparison::IsNot(_) | Comparison::Lacks(_) => {
-                Err(Failure::broken(format!("{missing}; correct the name, or write: is absent")))
-            }
+            _ if would_pass => Err(Failure::broken(format!("{missing}; correct the name, or write: is absent"))),
             _ => Ok(Fit::No(failure(missing, &expected(check)))),
         };
     }
@@ -129,7 +129,11 @@ fn fit(check: &Check, answer: &Answer, redactor: &Redactor) -> Step<Fit> {
         return Ok(Fit::Yes);
     };
     let meaning = scale.meaning(&other.text).map(|meaning| format!(" ({meaning})")).unwrap_or_default();
-    Ok(Fit::No(failure(said(check, answer, Some(other), redactor) + &meaning, &expected(check))))
+    // What is no amount is not outside a range either.
+    let is_no_amount = matches!(&check.comparison, Comparison::Range(low, high)
+        if !meaning.is_empty() || low.iter().chain(high).any(|end| end.compare(&other.text, scale).is_none()));
+    let failure = failure(said(check, answer, Some(other), redactor) + &meaning, &expected(check));
+    Ok(if is_no_amount { Fit::Unusable(failure) } else { Fit::No(failure) })
 }
 
 /// The failure for an answer that had to be a success.
@@ -168,7 +172,8 @@ fn seen(answer: &Answer, part: &Part) -> Step<Vec<Seen>> {
 
 fn holds(comparison: &Comparison, seen: &Seen, kind: &Kind, part: &Part, scale: Scale) -> bool {
     let is = |value: &Value| {
-        let is_amount = value.is_number || value.has_unit() && matches!(kind, Kind::Setting(_) | Kind::Document(_));
+        let is_amount =
+            value.is_number || (value.has_unit() || seen.text.ends_with('i')) && matches!(kind, Kind::Setting(_) | Kind::Document(_));
         let letters = |text: &str| text.chars().collect::<BTreeSet<_>>();
         seen.text == value.text
             || *part != Part::Whole && serde_json::from_str::<Json>(&value.text).is_ok_and(|json| json == seen.json)
@@ -347,6 +352,8 @@ mod tests {
     #[case(reply("KEYS *", json!(["a:1", "a:2"])), "the answer matches \"a:*\"; the length of the answer is 2", "")]
     #[case(reply("KEYS *", json!(["a:1", "b:2"])), "the answer matches \"a:*\"", "b:2")]
     #[case(reply("KEYS *", json!([])), "the answer matches \"a:*\"", "(empty)")]
+    #[case(reply("TTL a", json!(-1)), "none of the answers is at least 2 hours", "never expires")]
+    #[case(reply("INFO", json!("role:slave")), "the field \"rol\" of none of the answers is \"slave\"", "correct the name")]
     #[case(reply("HGETALL a", json!([])), "the answer is present", "(empty)")]
     #[case(reply("GET a", json!(null)), "the answer does not contain \"4111\"", "nothing was searched")]
     #[case(reply("GET a", json!([["b"]])), "the field \"/1/0/0\" of the answer is absent", "parents are missing")]
