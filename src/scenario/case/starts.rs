@@ -123,7 +123,10 @@ impl Starts {
     pub(crate) fn propose_repair(&self, manifests: &Arc<ManifestSet>, finding: &Finding) {
         let finding = Finding { place: finding.place.clone().map(|place| self.original_place(place)), ..finding.clone() };
         let mut repairs = lock(&self.repairs);
-        let is_known = repairs.all.iter().any(|known| known.finding.has_cause_of(&finding) && known.finding.place == finding.place);
+        // A repair that has not helped may have moved the finding to another line.
+        let advice = |finding: &Finding| finding.fix.as_ref().map(|fix| fix.text.clone());
+        let is_same = |known: &Finding| known.has_cause_of(&finding) && (known.place == finding.place || advice(known) == advice(&finding));
+        let is_known = repairs.all.iter().any(|known| is_same(&known.finding));
         if !repairs.are_allowed || is_known || repairs.all.len() >= MOST_REPAIRS {
             return;
         }
@@ -253,6 +256,8 @@ spec:
         assert!(starts.has_new_repairs() && Arc::ptr_eq(&starts.repaired(Arc::clone(&set)), &set));
 
         starts.adopt_repairs();
+        starts.propose_repair(&set, &Finding { place: fault.place.clone().map(|place| Place { line: 1, ..place }), ..fault.clone() });
+        assert!(!starts.has_new_repairs(), "the same change is tried once");
         let copy = starts.repaired(Arc::clone(&set));
         assert_eq!(predicted(&copy, &fault.id), None);
         let next = predicted(&copy, "sentinel-setting-refused").and_then(|finding| finding.place).expect("a line");
