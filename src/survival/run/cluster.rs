@@ -15,6 +15,10 @@ use crate::{
 };
 use k8s_openapi::api::batch::v1::Job;
 use serde::Deserialize as _;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 /// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep for up to a minute first.
 const FORMING_MS: u64 = 90_000;
@@ -27,6 +31,14 @@ fn forms_cluster(object: &Object) -> bool {
     json::every_text(&object.json, &mut texts);
     let text = texts.join(" ").to_lowercase();
     ["--cluster create", "redis-trib", "addslots", "_cluster_creator"].iter().any(|words| text.contains(words))
+}
+
+/// Scenarios that share a deployment form its cluster one at a time. They know it by the run id of a node.
+fn turn_of(run_id: String) -> Arc<tokio::sync::Mutex<()>> {
+    static TURNS: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
+    let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
+    turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+    Arc::clone(turns.entry(run_id).or_default())
 }
 
 impl Run {
@@ -69,6 +81,8 @@ impl Run {
             Ok(if is_forming && view.at_ms < until { self.awaiting("the manifests to form the cluster", until) } else { Poll::Ready(()) })
         })
         .await?;
+        let turn = turn_of(own(&started.view).into_iter().filter_map(|node| node.run_id).min().unwrap_or_default());
+        let _turn = turn.lock().await;
         let view = self.poll().await?;
         if !has_slots(&view) {
             let failed_job = match jobs.first() {

@@ -175,20 +175,15 @@ impl Request {
         for round in 0..rounds {
             for leg in legs {
                 let waits = round == 0 && !matches!(leg.call, Call::Missing(_));
-                let delivered = poll(Duration::from_millis(20), async || {
-                    let (batch, left) = (leg.at_once(at_once, target).await?, patience.saturating_sub(began.elapsed()));
-                    let is_over = !waits || left.is_zero() || batch.iter().any(|answer| answer.status != Status::NotSent);
-                    Step::Ok(if is_over {
-                        Poll::Ready(batch)
-                    } else {
-                        Poll::Pending(format!("a connection for {}", leg.origin.title), left)
-                    })
-                });
+                // Connections to Redis must be open together. Any other request waits for its own connection.
+                let (batches, size) = if matches!(leg.call, Call::Redis(_)) { (1, at_once) } else { (at_once, 1) };
+                let until = if waits { began + patience } else { began };
+                let delivered = try_join_all((0..batches).map(|_| leg.delivered(size, target, until)));
                 let timeouts = answers.iter().rev().take_while(|answer| answer.status.is_silence() && answer.took.as_secs() >= 1);
                 if let Some(last) = timeouts.clone().next().filter(|_| timeouts.count() >= MOST_TIMEOUTS) {
                     return Err(Failure::violated(format!("{MOST_TIMEOUTS} requests in a row timed out: {}", last.text)));
                 }
-                answers.extend(delivered.await?);
+                answers.extend(delivered.await?.into_iter().flatten());
             }
         }
         Ok(answers)
@@ -300,9 +295,19 @@ impl Leg {
         }
     }
 
+    /// Sends it again as long as no copy gets a connection.
+    async fn delivered(&self, times: usize, target: &dyn Target, until: Instant) -> Step<Vec<Answer>> {
+        poll(Duration::from_millis(20), async || {
+            let (batch, left) = (self.at_once(times, target).await?, until.saturating_duration_since(Instant::now()));
+            let is_over = left.is_zero() || batch.iter().any(|answer| answer.status != Status::NotSent);
+            Ok(if is_over { Poll::Ready(batch) } else { Poll::Pending(format!("a connection for {}", self.origin.title), left) })
+        })
+        .await
+    }
+
     /// Connections to Redis are all open before the first command is sent, and until the last answer has come.
     async fn at_once(&self, times: usize, target: &dyn Target) -> Step<Vec<Answer>> {
-        let (Call::Redis(command), 2..) = (&self.call, times) else { return try_join_all((0..times).map(|_| self.once(target))).await };
+        let (Call::Redis(command), 2..) = (&self.call, times) else { return Ok(vec![self.once(target).await?]) };
         let (began, words) = (Instant::now(), command.words.iter().map(String::as_str).collect::<Vec<_>>());
         let replies = command.client.command_at_once(&command.endpoint, &words, times, command.limits).await?;
         let took = began.elapsed();
