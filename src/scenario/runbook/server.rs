@@ -199,24 +199,26 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
         } => ended,
         () = receive(reader, pieces) => None,
     };
-    let (mut code, mut trouble, mut applied) = (None, None, Applied::default());
-    if let Some(((result, done), mut writer)) = ended {
-        applied = done;
-        let (words, number) = match &result {
-            Ok(()) => (String::new(), 0),
-            Err(Halt::Silent(number)) => (String::new(), *number),
-            Err(halt) => (format!("{halt}\n"), halt.code()),
-        };
-        stderr.write(words.as_bytes());
-        trouble = result.err().and_then(trouble_of);
-        let forwarded = async {
-            frames(&mut writer, Tag::Err, words.as_bytes()).await?;
-            frames(&mut writer, Tag::Exit, &[number]).await
-        };
-        code = forwarded.await.is_ok().then_some(number);
+    let record = |code, stderr: &Bounded, trouble, applied| {
+        let done = KubectlCall { argv: header.argv, code, took: begun.elapsed(), stderr: stderr.text(), trouble, applied };
+        calls.lock().unwrap_or_else(PoisonError::into_inner).push(done);
+    };
+    let Some(((result, applied), mut writer)) = ended else { return record(None, &stderr, None, Applied::default()) };
+    let (words, code) = match &result {
+        Ok(()) => (String::new(), 0),
+        Err(Halt::Silent(code)) => (String::new(), *code),
+        Err(halt) => (format!("{halt}\n"), halt.code()),
+    };
+    stderr.write(words.as_bytes());
+    // The block can end as soon as the caller has the exit code, and its calls are read then.
+    record(Some(code), &stderr, result.err().and_then(trouble_of), applied);
+    let answer = async {
+        frames(&mut writer, Tag::Err, words.as_bytes()).await?;
+        frames(&mut writer, Tag::Exit, &[code]).await
+    };
+    if let Err(error) = answer.await {
+        tracing::debug!(%error, "kubectl ended before it had its exit code");
     }
-    let done = KubectlCall { argv: header.argv, code, took: begun.elapsed(), stderr: stderr.text(), trouble, applied };
-    calls.lock().unwrap_or_else(PoisonError::into_inner).push(done);
 }
 
 fn trouble_of(halt: Halt) -> Option<Trouble> {
