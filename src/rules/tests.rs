@@ -114,6 +114,8 @@ const NOT_PROMOTED: SymptomKind = SymptomKind::NotPromoted { fault: 0 };
 #[case("grace-period-too-short", LOST, json!({"/logs/0/lines": ["Received SIGTERM"]}))]
 #[case("out-of-memory", problem(Kind::NotReady), json!({"REDIS/last_exit": ["OOMKilled", 137]}))]
 #[case("pod-not-created", problem(Kind::MissingPod), json!({"/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]
+#[case("pod-not-created", SymptomKind::StuckRollout,
+    json!({"REDIS/uid": "a", "/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]
 #[case("rollout-waits-for-volume", SymptomKind::StuckRollout, json!({"/stuck_rollout": "Multi-Attach error"}))]
 #[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH"]}))]
 #[case("cause-unknown", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH", "Finished with success"]}))]
@@ -286,4 +288,18 @@ spec:
     );
     let fixed = crate::manifest::Edit::apply(text, &edits.unwrap()).unwrap();
     assert_eq!((fixed.matches("get-master-addr-by-name m").count(), fixed.matches(" ${role:-}\n").count()), (2, 2), "{fixed}");
+}
+
+#[rstest]
+#[case::immutable(Some("spec.serviceName"), "spec: Forbidden", "kubectl delete --cascade=orphan")]
+#[case::selector(Some("spec.selector.matchLabels.app"), "spec: Forbidden", "give the running pods the new labels")]
+#[case::label_of_a_claim(Some("spec.volumeClaimTemplates[0].metadata.labels.chart"), "spec: Forbidden", "--cascade=orphan")]
+#[case::other_claims(Some("spec.volumeClaimTemplates[0].metadata.name"), "spec: Forbidden", "move the data")]
+#[case::invalid(None, "volumeMounts[0].name: Not found", "Correct what")]
+#[case::default_in_the_way(None, "spec.updateStrategy.rollingUpdate: Invalid value", "rollingUpdate: null")]
+fn only_an_immutable_field_is_a_reason_to_delete(#[case] field: Option<&str>, #[case] reason: &str, #[case] advice: &str) {
+    let refused = json!({"/upgrade": {"refused": [{"object": "StatefulSet default/redis", "field": field, "reason": reason}]}});
+    let found = findings(PASSWORD, &refused, &[SymptomKind::Refused { update: 0 }]);
+    let text = &found[0].fix.as_ref().unwrap().text;
+    assert!(text.contains(advice) && text.contains("delete") == field.is_some_and(|field| !field.ends_with(".name")), "{text}");
 }

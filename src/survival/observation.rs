@@ -187,11 +187,11 @@ pub(crate) struct Upgrade {
 pub(crate) struct Refused {
     /// `StatefulSet shop/redis`.
     pub(crate) object: String,
-    /// The field that may not change: `spec.serviceName`.
+    /// The field that may not change: `spec.serviceName`. `None` if the object is refused for more than that.
     pub(crate) field: Option<String>,
     pub(crate) place: Place,
     pub(crate) reason: String,
-    /// The user's storage class may allow what its stand-in refuses.
+    /// The user's storage classes may allow what their stand-ins refuse.
     pub(crate) depends_on_cluster: bool,
 }
 

@@ -31,7 +31,7 @@ use crate::{
     base::wait::TimedOut,
     manifest::{Object, ObjectKey, Place},
 };
-pub(crate) use accepted::{Refusal, apply_accepted};
+pub(crate) use accepted::{Refusal, apply_accepted, strategy_patch};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};

@@ -59,6 +59,12 @@ impl Quantity {
         Self { nanos: self.nanos.saturating_add(other.nanos) }
     }
 
+    /// So many thousandths.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn from_millis(millis: u64) -> Self {
+        Self { nanos: i128::from(millis) * 1_000_000 }
+    }
+
     /// Whether it is below zero.
     #[must_use]
     pub fn is_negative(self) -> bool {

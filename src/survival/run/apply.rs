@@ -9,13 +9,10 @@ use crate::{
         json, pointer,
     },
     survival::{Error, Result, fault, observation::Refused},
-    targets::{Refusal, apply_accepted},
+    targets::{Refusal, apply_accepted, strategy_patch},
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The fields of a StatefulSet that are immutable. The API server's message does not say which one changed.
-const IMMUTABLE: [&str; 4] = ["/spec/volumeClaimTemplates", "/spec/serviceName", "/spec/selector", "/spec/podManagementPolicy"];
 
 /// A Job that has not ended by then has had its time to change the data.
 const JOB_MS: u64 = 60_000;
@@ -55,12 +52,16 @@ impl Run {
                 target.delete(&hook.key(), None).await?;
             }
         }
-        // `kubectl apply` drops the defaults of a rolling update; server-side apply would refuse the new strategy.
-        for object in objects.iter().filter(|object| object.at("/spec/strategy") == Some(&serde_json::json!({"type": "Recreate"}))) {
-            if target.get(&object.key()).await?.is_some_and(|live| live["spec"]["strategy"]["type"] != "Recreate") {
-                target
-                    .patch(&object.key(), &serde_json::json!({"spec": {"strategy": {"type": "Recreate", "rollingUpdate": null}}}))
-                    .await?;
+        // Only the limits that the new manifests have may refuse their pods.
+        let is_limit = |object: &&Object| matches!(object.kind(), "ResourceQuota" | "LimitRange");
+        for gone in self.plan.objects.iter().filter(is_limit).map(Object::key).filter(|key| plan.set.get(key).is_none()) {
+            if target.get(&gone).await?.is_some() {
+                target.delete(&gone, None).await?;
+            }
+        }
+        for object in objects.iter().filter(|object| matches!(object.kind(), "Deployment" | "StatefulSet")) {
+            if let Some(patch) = target.get(&object.key()).await?.and_then(|live| strategy_patch(&live, &object.json)) {
+                target.patch(&object.key(), &patch).await?;
             }
         }
         let (applied, refusals) = apply_accepted(target, objects).await?;
@@ -196,24 +197,16 @@ impl Run {
         let new = plan.set.get(&key).filter(|new| self.plan.set.get(&key).is_none_or(|old| old.json != new.json))?;
         // A stand-in has no lines of its own.
         new.places.first_key_value()?;
-        let is_forbidden = |field: &str| match key.kind.as_str() {
-            "StatefulSet" => {
-                reason.contains("updates to statefulset spec") && IMMUTABLE.iter().any(|immutable| field.starts_with(immutable))
-            }
-            _ => {
-                field.starts_with("/spec")
-                    && ["immutable", "resize", "may not change", "less than"].iter().any(|word| reason.contains(word))
-            }
-        };
-        let mut fields = self.plan.set.differences(&plan.set).into_iter().filter(|field| field.key == key).map(|field| field.pointer);
-        let field = fields.find(|field| is_forbidden(field) && (key.kind != "Deployment" || field.starts_with("/spec/selector")));
+        let old = self.plan.set.get(&key);
+        let field = old.and_then(|old| old.immutable_change(new, &reason));
+        let may_be_the_default = field.is_some() && old.is_some_and(|old| old.only_gets_a_class(new));
         let class = new.str_at("/spec/storageClassName");
         let has_class = plan.set.of_kind("StorageClass").any(|known| Some(known.name()) == class && !known.places.is_empty());
         Some(Refused {
             object: key.to_string(),
             place: field.as_ref().map_or(place, |field| new.place_of(field)),
             field: field.map(|field| pointer::dotted(&new.json, &field)),
-            depends_on_cluster: reason.contains("must support resize") && !has_class,
+            depends_on_cluster: may_be_the_default || reason.contains("must support resize") && !has_class,
             reason,
         })
     }

@@ -1,6 +1,6 @@
 //! What is refused: by the API server's rules, or by name because it is not carried out here.
 
-use super::scene::{Scene, claim, key, service, workload};
+use super::scene::{NAMESPACE, Scene, claim, key, service, workload};
 use anyhow::{Result, ensure};
 use redis_conformance::target::{Capability, TargetError};
 use serde_json::{Value, json};
@@ -15,6 +15,8 @@ crate::tests![
     what_cannot_matter_is_kept_with_a_remark,
     a_deleted_namespace_takes_all_along,
     services_get_addresses_and_defaults,
+    a_pod_security_level_stops_the_next_pod_and_never_the_client,
+    a_pod_waits_until_its_quota_has_room,
 ];
 
 async fn refusal(scene: &Scene, object: Value) -> String {
@@ -119,8 +121,8 @@ async fn a_deleted_namespace_takes_all_along() -> Result<()> {
     let scene = Scene::new().await?;
     scene.put(&[workload("Deployment", "redis", json!({})), claim("data", json!({}))]).await?;
     scene.ready_pod("redis").await?;
-    scene.delete(&key("Namespace", super::scene::NAMESPACE), None).await?;
-    scene.until_gone("Namespace", super::scene::NAMESPACE, 10).await?;
+    scene.delete(&key("Namespace", NAMESPACE), None).await?;
+    scene.until_gone("Namespace", NAMESPACE, 10).await?;
     ensure!(scene.list("Pod", None).await?.is_empty());
     scene.end().await
 }
@@ -134,5 +136,28 @@ async fn services_get_addresses_and_defaults() -> Result<()> {
     ensure!(a["spec"]["clusterIP"] != b["spec"]["clusterIP"] && c["spec"]["clusterIP"] == "None");
     ensure!(a["spec"]["type"] == "ClusterIP" && a["spec"]["ports"][0]["targetPort"] == 6379 && a["spec"]["ports"][0]["nodePort"].is_null());
     ensure!(b["spec"]["ports"][0]["nodePort"].as_i64().is_some_and(|port| (30_000..=32_767).contains(&port)), "{b}");
+    scene.end().await
+}
+
+async fn a_pod_security_level_stops_the_next_pod_and_never_the_client() -> Result<()> {
+    let scene = Scene::new().await?;
+    scene.put(&[workload("StatefulSet", "redis", json!({}))]).await?;
+    scene.ready_pod("redis").await?;
+    let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
+    scene.patch(&key("Namespace", NAMESPACE), &json!({ "metadata": { "labels": labels } })).await?;
+    scene.delete(&key("Pod", "redis-0"), None).await?;
+    scene.told("redis", "FailedCreate", "violates PodSecurity \"restricted:latest\": allowPrivilegeEscalation != false").await?;
+    scene.client(NAMESPACE).await?;
+    scene.end().await
+}
+
+async fn a_pod_waits_until_its_quota_has_room() -> Result<()> {
+    let scene = Scene::new().await?;
+    let quota = |pods: u8| json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "few" }, "spec": { "hard": { "pods": pods } } });
+    scene.put(&[workload("StatefulSet", "redis", json!({})), quota(0)]).await?;
+    scene.told("redis", "FailedCreate", "exceeded quota: few, requested: pods=1, used: pods=0, limited: pods=0").await?;
+    scene.client(NAMESPACE).await?;
+    scene.put(&[quota(1)]).await?;
+    scene.ready_pod("redis").await?;
     scene.end().await
 }

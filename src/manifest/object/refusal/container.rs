@@ -9,7 +9,8 @@ pub(super) fn check(report: &mut Report<'_>, container: &Container<'_>, volumes:
     let at = container.pointer.as_str();
     report.name(&format!("{at}/name"), words::is_label, words::LABEL);
     let image = format!("{at}/image");
-    if report.needed(&image, "").is_some_and(|text| text.trim() != text) {
+    // A template with such an image is accepted, but none of its pods.
+    if report.needed(&image, "").is_some_and(|text| text.trim() != text) && report.object.kind() == "Pod" {
         report.invalid(&image, "must not have leading or trailing whitespace");
     }
     report.one_of(&format!("{at}/imagePullPolicy"), &["Always", "IfNotPresent", "Never"]);

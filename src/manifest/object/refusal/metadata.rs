@@ -10,9 +10,14 @@ pub(super) fn check(report: &mut Report<'_>) {
         // Their names are only parts of a path.
         "Role" | "ClusterRole" | "RoleBinding" | "ClusterRoleBinding" if report.text(name).is_some() => {}
         _ if report.text(name).unwrap_or_default().is_empty() => report.required(name, "name or generateName is required"),
-        "Service" => report.name(name, words::is_old_label, words::OLD_LABEL),
-        "Namespace" => report.name(name, words::is_label, words::LABEL),
-        _ => report.name(name, words::is_subdomain, words::SUBDOMAIN),
+        kind => {
+            let (sound, words): (fn(&str) -> bool, _) = match kind {
+                "Service" => (words::is_old_label, words::OLD_LABEL),
+                "Namespace" => (words::is_label, words::LABEL),
+                _ => (words::is_subdomain, words::SUBDOMAIN),
+            };
+            report.name(name, sound, words);
+        }
     }
     labels(report, "/metadata/labels");
     if matches!(report.object.kind(), "ConfigMap" | "Secret") {

@@ -1,13 +1,16 @@
 //! What an API server refuses about an object, in its words as well as we know them; it changes nothing. The local target asks here too.
 //!
 //! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not known here). The other way round is a bug: the rules
-//! follow those of Kubernetes 1.34, and a rule that is in doubt is left out.
+//! follow those of Kubernetes 1.34, and `src/targets/local/control/differential/` fails on a rule that the real server has not confirmed.
 
 mod container;
+mod immutable;
 mod metadata;
 mod pod;
 mod policy;
 mod service;
+#[cfg(test)]
+mod sites;
 mod storage;
 mod words;
 mod workload;
@@ -31,15 +34,19 @@ pub struct Refusal {
 impl Refusal {
     /// A field that cannot be as it is: `Deployment.apps "redis" is invalid: spec.replicas: …`.
     #[must_use]
+    #[track_caller]
     pub fn of(object: &Object, at: &str, words: &str) -> Self {
         Self::named(object, at, &pointer::dotted(&object.json, at), words)
     }
 
     /// The same where the server names the field otherwise than by its path.
+    #[track_caller]
     fn named(object: &Object, at: &str, field: &str, words: &str) -> Self {
         let (kind, group, name) = (object.kind(), object.group(), object.name());
         let dot = if group.is_empty() { "" } else { "." };
         let reason = format!("{kind}{dot}{group} \"{name}\" is invalid: {field}: {words}");
+        #[cfg(test)]
+        Self::note_site(&reason);
         Self { place: object.place_of(at), pointer: at.to_owned(), reason }
     }
 }

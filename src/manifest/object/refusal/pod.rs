@@ -18,7 +18,8 @@ pub(super) fn check(report: &mut Report<'_>, workload: &Workload<'_>) {
         report.required(&format!("{spec}/containers"), "");
     }
     let mut names = BTreeSet::new();
-    for one in workload.containers() {
+    let (init, others): (Vec<_>, Vec<_>) = workload.containers().partition(|one| one.init);
+    for one in others.into_iter().chain(init) {
         container::check(report, &one, &known);
         if !one.name().is_empty() && !names.insert(one.name()) {
             report.duplicate(&format!("{}/name", one.pointer));

@@ -28,21 +28,25 @@ impl<'o> Report<'o> {
     }
 
     /// Adds a refusal of a field, written as `field: words`.
+    #[track_caller]
     pub(super) fn refuse(&mut self, at: &str, words: impl AsRef<str>) {
         self.found.push(Refusal::of(self.object, at, words.as_ref()));
     }
 
     /// The same where the server names the field otherwise than by its path.
+    #[track_caller]
     pub(super) fn refuse_as(&mut self, at: &str, field: &str, words: impl AsRef<str>) {
         self.found.push(Refusal::named(self.object, at, field, words.as_ref()));
     }
 
+    #[track_caller]
     pub(super) fn required(&mut self, at: &str, detail: &str) {
         let colon = if detail.is_empty() { "" } else { ": " };
         self.refuse(at, format!("Required value{colon}{detail}"));
     }
 
     /// A text that must be there and not be empty.
+    #[track_caller]
     pub(super) fn needed(&mut self, at: &str, detail: &str) -> Option<&'o str> {
         let text = self.text(at).filter(|text| !text.is_empty());
         if text.is_none() {
@@ -51,22 +55,26 @@ impl<'o> Report<'o> {
         text
     }
 
+    #[track_caller]
     pub(super) fn forbidden(&mut self, at: &str, detail: &str) {
         self.refuse(at, format!("Forbidden: {detail}"));
     }
 
     /// The value that stands there, and why it must not.
+    #[track_caller]
     pub(super) fn invalid(&mut self, at: &str, detail: impl AsRef<str>) {
         let value = self.at(at).cloned().unwrap_or_default();
         self.refuse(at, format!("Invalid value: {value}: {}", detail.as_ref()));
     }
 
+    #[track_caller]
     pub(super) fn duplicate(&mut self, at: &str) {
         let value = self.at(at).cloned().unwrap_or_default();
         self.refuse(at, format!("Duplicate value: {value}"));
     }
 
     /// A word out of a closed list; one that is not written is not judged, nor an empty one that gets its default.
+    #[track_caller]
     pub(super) fn one_of(&mut self, at: &str, supported: &[&str]) {
         if let Some(word) = self.text(at).filter(|word| !supported.contains(word)) {
             if word.is_empty() && self.object.kind() != "NetworkPolicy" {
@@ -78,6 +86,7 @@ impl<'o> Report<'o> {
     }
 
     /// A whole number that may be left out but not be below zero.
+    #[track_caller]
     pub(super) fn not_negative(&mut self, at: &str) {
         if self.at(at).and_then(Value::as_i64).is_some_and(|number| number < 0) {
             self.invalid(at, "must be greater than or equal to 0");
@@ -85,6 +94,7 @@ impl<'o> Report<'o> {
     }
 
     /// A port's number, or its name: a number in quotes is a name, and has no letter.
+    #[track_caller]
     pub(super) fn port(&mut self, at: &str) {
         if self.at(at).and_then(Value::as_i64).is_some_and(|number| !(1..=65535).contains(&number)) {
             self.invalid(at, "must be between 1 and 65535, inclusive");
@@ -95,6 +105,7 @@ impl<'o> Report<'o> {
     }
 
     /// A port's name.
+    #[track_caller]
     pub(super) fn port_name(&mut self, at: &str, name: &str) {
         let is_known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         let wrong = [
@@ -110,6 +121,7 @@ impl<'o> Report<'o> {
     }
 
     /// A name: there, and sound by `sound`, else refused with `words`.
+    #[track_caller]
     pub(super) fn name(&mut self, at: &str, sound: fn(&str) -> bool, words: &str) {
         if self.needed(at, "").is_some_and(|name| !sound(name)) {
             self.invalid(at, words);

@@ -19,10 +19,18 @@ pub(super) fn check(report: &mut Report<'_>) {
         {
             report.forbidden("/spec/strategy/rollingUpdate", "may not be specified when strategy `type` is 'Recreate'");
         }
+        let [surge, unavailable] = ["maxSurge", "maxUnavailable"].map(|field| format!("/spec/strategy/rollingUpdate/{field}"));
+        if [&surge, &unavailable].into_iter().all(|at| report.at(at).is_some_and(|value| *value == 0 || *value == "0%")) {
+            report.invalid(&unavailable, "may not be 0 when `maxSurge` is 0");
+        }
     }
     if report.object.kind() == "StatefulSet" {
         report.one_of("/spec/podManagementPolicy", &["OrderedReady", "Parallel"]);
         report.one_of("/spec/updateStrategy/type", &["OnDelete", "RollingUpdate"]);
+        let rolling = "/spec/updateStrategy/rollingUpdate";
+        if report.text("/spec/updateStrategy/type") == Some("OnDelete") && report.at(rolling).is_some_and(|update| !update.is_null()) {
+            report.invalid(rolling, "only allowed for updateStrategy 'RollingUpdate'");
+        }
     }
     if !workload.template.is_empty() {
         metadata::labels(report, &format!("{}/metadata/labels", workload.template));

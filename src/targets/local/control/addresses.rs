@@ -2,7 +2,7 @@
 
 use super::{
     admission::invalid,
-    json::{list, number, text},
+    json::{list, map_mut, number, text},
     store::{Refusal, Store},
 };
 use serde_json::{Value, json};
@@ -14,6 +14,38 @@ pub(super) const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 pub(super) const DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 
 const PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
+
+/// In an update, keeps the addresses that the Service had and no longer states, and drops those that its new type does not have.
+pub(super) fn carry_over(live: &Value, service: &mut Value) {
+    if service["spec"]["type"] == "ExternalName" {
+        let dropped = ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"];
+        map_mut(&mut service["spec"]).retain(|field, _| !dropped.contains(&field.as_str()));
+    } else if text(service, "/spec/clusterIP").is_empty() {
+        service["spec"]["clusterIP"] = text(live, "/spec/clusterIP").into();
+    }
+    let (had, stated) = (node_ports(live), node_ports(service));
+    let keeps = has_node_ports(service);
+    for port in service.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
+        let earlier = list(live, "/spec/ports").iter().find(|earlier| text(earlier, "/name") == text(port, "/name")).and_then(node_port);
+        if !keeps && stated.is_subset(&had) {
+            map_mut(port).shift_remove("nodePort");
+        } else if let Some(earlier) = earlier.filter(|earlier| keeps && node_port(port).is_none() && !stated.contains(earlier)) {
+            port["nodePort"] = earlier.into();
+        }
+    }
+}
+
+fn has_node_ports(service: &Value) -> bool {
+    matches!(text(service, "/spec/type"), "NodePort" | "LoadBalancer")
+}
+
+fn node_port(port: &Value) -> Option<i64> {
+    number(port, "/nodePort").filter(|port| *port != 0)
+}
+
+fn node_ports(service: &Value) -> BTreeSet<i64> {
+    list(service, "/spec/ports").iter().filter_map(node_port).collect()
+}
 
 /// Gives the Service what it lacks: a ClusterIP, node ports.
 pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> {
@@ -27,7 +59,7 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
             continue;
         }
         addresses.insert(text(&other, "/spec/clusterIP").to_owned());
-        ports.extend(list(&other, "/spec/ports").iter().filter_map(|port| number(port, "/nodePort")));
+        ports.extend(node_ports(&other));
     }
     let given = text(service, "/spec/clusterIP").to_owned();
     if given.is_empty() {
@@ -51,16 +83,16 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
         }
     }
     service["spec"]["clusterIPs"] = json!([service["spec"]["clusterIP"]]);
-    if matches!(text(service, "/spec/type"), "NodePort" | "LoadBalancer") {
-        let wanted = |(index, port): (usize, &Value)| Some((index, number(port, "/nodePort").filter(|port| *port != 0)?));
-        for (index, wanted) in list(service, "/spec/ports").iter().enumerate().filter_map(wanted) {
-            if !ports.insert(wanted) {
-                let at = format!("/spec/ports/{index}/nodePort");
-                return Err(invalid(service, &at, format!("Invalid value: {wanted}: provided port is already allocated")));
-            }
+    for (index, port) in list(service, "/spec/ports").iter().enumerate() {
+        if let Some(taken) = node_port(port).filter(|wanted| ports.contains(wanted)) {
+            let at = format!("/spec/ports/{index}/nodePort");
+            return Err(invalid(service, &at, format!("Invalid value: {taken}: provided port is already allocated")));
         }
+    }
+    ports.extend(node_ports(service));
+    if has_node_ports(service) && service["spec"]["allocateLoadBalancerNodePorts"] != false {
         for port in service["spec"]["ports"].as_array_mut().into_iter().flatten() {
-            if number(port, "/nodePort").is_none_or(|port| port == 0)
+            if node_port(port).is_none()
                 && let Some(free) = PORTS.into_iter().find(|port| !ports.contains(port))
             {
                 ports.insert(free);

@@ -1,22 +1,19 @@
-//! What happens to objects on their way in: refused by name, refused by the API server's rules, or merged with what is there.
+//! What happens to objects on their way in: refused by name, kept with a remark, or sent to the API server.
 
 use super::{
-    addresses, admission,
+    api,
     cluster::Cluster,
-    controllers::admit_claim,
-    defaults, fields,
-    json::{self, key_of, list, text},
+    fields,
+    json::{self, list, text},
     kinds::{self, Handling},
-    merge, pods,
     store::Refusal,
     users,
 };
 use crate::{
-    manifest::{Object, is_built_in, kinds::is_cluster_scoped},
+    manifest::{Object, is_built_in},
     targets::{Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram, image::Programs, local::runtime},
 };
-use serde_json::{Value, json};
-use std::sync::{Arc, PoisonError};
+use serde_json::Value;
 
 /// The most pods of one workload. Each is a process of this machine.
 const MAX_PODS: u64 = 200;
@@ -35,13 +32,13 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
         }
         judge(cluster, objects, object, &mut applied)?;
     }
-    // Namespaces first, then their LimitRanges: everything else may be in any order, as on a cluster.
+    // Namespaces first, then their limits: everything else may be in any order, as on a cluster.
     let mut known: Vec<&Object> = objects.iter().filter(|object| kinds::of(&object.json).is_some()).collect();
-    known.sort_by_key(|object| (object.kind() != "Namespace", object.kind() != "LimitRange"));
+    known.sort_by_key(|object| (object.kind() != "Namespace", !matches!(object.kind(), "LimitRange" | "ResourceQuota")));
     for object in known {
         let mut outgoing = object.json.clone();
         applied.remove_missing_exporters(object, &mut outgoing);
-        put(cluster, &outgoing).map_err(|refusal| refused(object, refusal))?;
+        api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }
     applied.without_program.sort();
     applied.without_program.dedup();
@@ -140,86 +137,4 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
         }
     }
     Ok(())
-}
-
-/// Lets one object in.
-pub(super) fn put(cluster: &Cluster, given: &Value) -> Result<Arc<Value>, Refusal> {
-    let mut given = given.clone();
-    drop_nulls(&mut given);
-    let is_namespaced = !is_cluster_scoped(text(&given, "/kind"));
-    if let Some(metadata) = given["metadata"].as_object_mut() {
-        if !is_namespaced {
-            metadata.shift_remove("namespace");
-        } else if !metadata.contains_key("namespace") {
-            metadata.insert("namespace".into(), "default".into());
-        }
-    }
-    let key = json::key(&given);
-    if is_namespaced {
-        let Some(namespace) = cluster.store.get(&key_of("Namespace", "", &key.namespace)) else {
-            return Err(Refusal::Forbidden(format!("namespaces {:?} not found", key.namespace)));
-        };
-        if json::has(&namespace, "/metadata/deletionTimestamp") && cluster.store.get(&key).is_none() {
-            let words = format!("unable to create new content in namespace {} because it is being terminated", key.namespace);
-            return Err(Refusal::Forbidden(format!("{} {:?} is forbidden: {words}", key.kind.to_lowercase(), key.name)));
-        }
-    }
-    let before = cluster.applied.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-    let put = match cluster.store.get(&key) {
-        Some(live) => {
-            let merged = merge::apply(&live, before.as_ref().unwrap_or(&json!({})), &given);
-            change(cluster, &live, merged)
-        }
-        None => create(cluster, given.clone()),
-    }?;
-    cluster.applied.lock().unwrap_or_else(PoisonError::into_inner).insert(key, given);
-    Ok(put)
-}
-
-fn create(cluster: &Cluster, mut object: Value) -> Result<Arc<Value>, Refusal> {
-    match text(&object, "/kind") {
-        "Namespace" => return cluster.add_namespace(object),
-        "Pod" => return pods::create(&cluster.store, object, cluster.options.toleration),
-        "PersistentVolumeClaim" => return admit_claim(&cluster.store, object),
-        _ => {}
-    }
-    defaults::fill(&mut object);
-    admission::check_new(&object)?;
-    if object["kind"] == "Service" {
-        addresses::assign(&cluster.store, &mut object)?;
-    }
-    cluster.store.create(object)
-}
-
-/// Replaces a live object by its changed form, if that may be.
-pub(super) fn change(cluster: &Cluster, live: &Value, mut changed: Value) -> Result<Arc<Value>, Refusal> {
-    let key = json::key(live);
-    for field in ["uid", "creationTimestamp", "resourceVersion", "generation", "deletionTimestamp", "name", "namespace"] {
-        changed["metadata"][field] = live["metadata"][field].clone();
-    }
-    if let Some(metadata) = changed["metadata"].as_object_mut() {
-        metadata.retain(|_, value| !value.is_null());
-    }
-    defaults::fill(&mut changed);
-    admission::check_new(&changed)?;
-    admission::check_change(live, &changed, &cluster.store)?;
-    if changed["kind"] == "PersistentVolumeClaim" && changed["spec"] != live["spec"] {
-        admission::limit_range::check(&cluster.store, &changed)?;
-    }
-    if changed["kind"] == "Service" {
-        addresses::assign(&cluster.store, &mut changed)?;
-    }
-    cluster.store.update_uid(&key, &live["metadata"]["uid"], |object| *object = changed).ok_or(Refusal::NotFound(key))
-}
-
-/// A field without a value is a field that is not there; only what may be empty (`emptyDir:`) is filled in later.
-fn drop_nulls(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|_, value| !value.is_null());
-            fields.values_mut().for_each(drop_nulls);
-        }
-        Value::Array(entries) => entries.iter_mut().for_each(drop_nulls),
-        _ => {}
-    }
 }

@@ -1,7 +1,7 @@
 //! One cluster: its objects, its network and its nodes.
 
 use super::{
-    addresses, json,
+    addresses, api, json,
     json::text,
     machine,
     node::{Nodes, OBSERVER},
@@ -34,8 +34,6 @@ pub(super) struct Cluster {
     pub(super) network: Arc<Network>,
     /// Held for writing while many objects come in at once: controllers then see all or none of them.
     pub(super) gate: RwLock<()>,
-    /// What was applied last, by object.
-    pub(super) applied: Mutex<BTreeMap<ObjectKey, Value>>,
     /// The links that are cut; held while the network learns of a change.
     pub(super) cuts: sync::Mutex<Cuts>,
     /// Cancelled once memory limits are to be enforced without control groups too.
@@ -77,7 +75,6 @@ impl Cluster {
             nodes: Nodes::new(names.iter().cloned().chain([OBSERVER.to_owned()])),
             network,
             gate: RwLock::default(),
-            applied: Mutex::default(),
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
             polls_memory: CancellationToken::new(),
@@ -92,7 +89,7 @@ impl Cluster {
 
     fn furnish(&self, nodes: &[String]) -> Result<(), super::store::Refusal> {
         for namespace in ["default", "kube-system", "kube-public", "kube-node-lease"] {
-            self.add_namespace(json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }))?;
+            api::add_namespace(&self.store, json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }))?;
         }
         for name in nodes {
             self.store.create(node(name))?;
@@ -116,20 +113,6 @@ impl Cluster {
             self.store.create(service)?;
         }
         Ok(())
-    }
-
-    /// Makes a namespace with what is in every one.
-    pub(super) fn add_namespace(&self, mut namespace: Value) -> Result<Arc<Value>, super::store::Refusal> {
-        super::defaults::fill(&mut namespace);
-        let name = text(&namespace, "/metadata/name").to_owned();
-        let created = self.store.create(namespace)?;
-        for object in [
-            json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "namespace": name, "name": "default" } }),
-            json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "namespace": name, "name": "kube-root-ca.crt" }, "data": { "ca.crt": "" } }),
-        ] {
-            self.store.create(object)?;
-        }
-        Ok(created)
     }
 
     /// Policies count once this returns, for pods, labels and namespaces as they are now.

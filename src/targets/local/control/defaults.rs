@@ -1,6 +1,6 @@
 //! Fills in what the API server fills in, as far as controllers, `kubectl get` or a step would look at it.
 
-use super::json::{complete, default, entry, has, list, map_mut, number, set, text};
+use super::json::{complete, default, entry, has, list, map, map_mut, number, set, text};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
@@ -9,6 +9,8 @@ pub(super) fn fill(object: &mut Value) {
     match text(object, "/kind") {
         "Pod" => {
             pod(object, "/spec");
+            default(object, "/spec/enableServiceLinks", json!(true));
+            request_the_limits(object);
             if number(object, "/spec/terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
                 set(object, "/spec/terminationGracePeriodSeconds", json!(1));
             }
@@ -16,8 +18,9 @@ pub(super) fn fill(object: &mut Value) {
         "Deployment" => deployment(object),
         "ReplicaSet" => workload(object, json!({ "replicas": 1 })),
         "StatefulSet" => stateful_set(object),
-        "DaemonSet" => workload(object, json!({ "updateStrategy": { "type": "RollingUpdate" } })),
-        "Job" => workload(object, json!({ "completions": 1, "parallelism": 1, "backoffLimit": 6 })),
+        "DaemonSet" => daemon_set(object),
+        "Job" => job(object),
+        "CronJob" => pod(object, "/spec/jobTemplate/spec/template/spec"),
         "Service" => service(object),
         "PersistentVolumeClaim" => {
             claim(object);
@@ -64,14 +67,34 @@ fn deployment(object: &mut Value) {
     workload(object, json!({ "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600 }));
 }
 
-fn stateful_set(object: &mut Value) {
-    let strategy = json!({ "type": "RollingUpdate" });
-    complete(object, json!({ "spec": { "replicas": 1, "podManagementPolicy": "OrderedReady", "updateStrategy": strategy } }));
+fn daemon_set(object: &mut Value) {
+    workload(object, json!({ "revisionHistoryLimit": 10, "updateStrategy": { "type": "RollingUpdate" } }));
     if object["spec"]["updateStrategy"]["type"] == "RollingUpdate" {
+        complete(&mut object["spec"]["updateStrategy"], json!({ "rollingUpdate": { "maxUnavailable": 1, "maxSurge": 0 } }));
+    }
+}
+
+fn job(object: &mut Value) {
+    if !has(object, "/spec/parallelism") {
+        default(object, "/spec/completions", json!(1));
+    }
+    if let Some(labels) = object.pointer("/spec/template/metadata/labels").cloned() {
+        default(object, "/metadata/labels", labels);
+    }
+    workload(object, json!({ "parallelism": 1, "backoffLimit": 6 }));
+}
+
+fn stateful_set(object: &mut Value) {
+    // A type that is written gets no `rollingUpdate`, so it can later become `OnDelete`.
+    if text(object, "/spec/updateStrategy/type").is_empty() {
+        complete(object, json!({ "spec": { "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} } } }));
+    }
+    if object["spec"]["updateStrategy"]["type"] == "RollingUpdate" && has(object, "/spec/updateStrategy/rollingUpdate") {
         default(object, "/spec/updateStrategy/rollingUpdate/partition", json!(0));
     }
-    default(object, "/spec/revisionHistoryLimit", json!(10));
-    default(object, "/spec/persistentVolumeClaimRetentionPolicy", json!({ "whenDeleted": "Retain", "whenScaled": "Retain" }));
+    let spec = json!({ "replicas": 1, "podManagementPolicy": "OrderedReady", "revisionHistoryLimit": 10,
+        "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" } });
+    complete(entry(object, "spec"), spec);
     pod(object, "/spec/template/spec");
     for index in 0..list(object, "/spec/volumeClaimTemplates").len() {
         claim(&mut object["spec"]["volumeClaimTemplates"][index]);
@@ -96,6 +119,8 @@ fn service(object: &mut Value) {
     complete(object, json!({ "spec": { "type": "ClusterIP", "sessionAffinity": "None" } }));
     if object["spec"]["sessionAffinity"] == "ClientIP" {
         default(object, "/spec/sessionAffinityConfig/clientIP/timeoutSeconds", json!(10_800));
+    } else {
+        map_mut(entry(object, "spec")).shift_remove("sessionAffinityConfig");
     }
     if object["spec"]["type"] != "ExternalName" {
         let family = json!({ "internalTrafficPolicy": "Cluster", "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack" });
@@ -118,7 +143,7 @@ fn pod(object: &mut Value, spec: &str) {
     let Some(spec) = object.pointer_mut(spec).filter(|spec| spec.is_object()) else { return };
     let defaults = json!({
         "restartPolicy": "Always", "dnsPolicy": "ClusterFirst", "terminationGracePeriodSeconds": 30, "securityContext": {},
-        "enableServiceLinks": true, "schedulerName": "default-scheduler"
+        "schedulerName": "default-scheduler"
     });
     complete(spec, defaults);
     if !text(spec, "/serviceAccountName").is_empty() {
@@ -136,20 +161,29 @@ fn pod(object: &mut Value, spec: &str) {
     }
 }
 
+/// Only pods get this default. In a template it would stay behind when the limit is lowered.
+fn request_the_limits(pod: &mut Value) {
+    for name in ["/spec/containers", "/spec/initContainers"] {
+        for container in pod.pointer_mut(name).and_then(Value::as_array_mut).into_iter().flatten() {
+            for (name, value) in map(container, "/resources/limits").clone() {
+                default(container, &format!("/resources/requests/{}", name.replace('/', "~1")), value);
+            }
+        }
+    }
+}
+
 fn container(object: &mut Value) {
     let image = text(object, "/image");
     let latest = image.ends_with(":latest") || !image.rsplit('/').next().unwrap_or_default().contains([':', '@']);
     default(object, "/imagePullPolicy", json!(if latest { "Always" } else { "IfNotPresent" }));
     let messages = json!({ "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File", "resources": {} });
     complete(object, messages);
-    for (name, value) in object.pointer("/resources/limits").and_then(Value::as_object).cloned().into_iter().flatten() {
-        default(object, &format!("/resources/requests/{}", name.replace('/', "~1")), value);
-    }
     for port in object.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
         default(port, "/protocol", json!("TCP"));
     }
     for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let Some(probe) = object.get_mut(name).filter(|probe| probe.is_object()) else { continue };
+        map_mut(probe).retain(|_, value| *value != 0);
         complete(probe, json!({ "timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3 }));
         if has(probe, "/httpGet") {
             complete(probe, json!({ "httpGet": { "scheme": "HTTP", "path": "/" } }));
@@ -192,7 +226,7 @@ mod tests {
         let spec = &object["spec"]["template"]["spec"];
         assert_eq!(spec["containers"][0]["livenessProbe"]["failureThreshold"], 3);
         assert_eq!(spec["containers"][0]["imagePullPolicy"], "IfNotPresent");
-        assert_eq!(spec["containers"][0]["resources"]["requests"]["memory"], "1Gi");
+        assert_eq!(spec["containers"][0]["resources"], json!({ "limits": { "memory": "1Gi" } }));
         assert_eq!((&spec["volumes"][0]["emptyDir"], &spec["volumes"][1]["emptyDir"]), (&json!({}), &json!({})));
     }
 

@@ -45,7 +45,7 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("PodDisruptionBudget", "policy/v1", Served),
     ("NetworkPolicy", "networking.k8s.io/v1", Served),
     ("LimitRange", "v1", Served),
-    ("ResourceQuota", "v1", Kept("quotas are not counted")),
+    ("ResourceQuota", "v1", Served),
     ("Ingress", "networking.k8s.io/v1", OUTSIDE),
     ("IngressClass", "networking.k8s.io/v1", OUTSIDE),
     ("Gateway", "", OUTSIDE),

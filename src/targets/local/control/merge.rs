@@ -55,6 +55,12 @@ fn entries(name: &str, live: Option<&Vec<Value>>, before: Option<&Vec<Value>>, n
     let find = |list: Option<&Vec<Value>>, entry: &Value| list.and_then(|list| list.iter().find(|other| same(other, entry)).cloned());
     let mut merged: Vec<Value> =
         now.iter().map(|entry| node("", find(live, entry).as_ref(), find(before, entry).as_ref(), entry)).collect();
+    if name == "volumes" {
+        // As with `kubectl apply`, a volume has only the source that is written, and not the `emptyDir` that it got by default.
+        for (volume, written) in merged.iter_mut().zip(now) {
+            super::json::map_mut(volume).retain(|field, _| written.get(field).is_some());
+        }
+    }
     for entry in live.into_iter().flatten() {
         // What another manager put there stays.
         if !now.iter().any(|other| same(other, entry)) && find(before, entry).is_none() {
@@ -78,8 +84,8 @@ pub(super) fn patch(target: &mut Value, patch: &Value) {
         *target = patch.clone();
         return;
     };
+    let map = super::json::map_mut(target);
     for (field, value) in patch {
-        let map = super::json::map_mut(target);
         if value.is_null() {
             map.shift_remove(field);
         } else {
@@ -115,7 +121,7 @@ mod tests {
     #[test]
     fn a_patch_with_null_takes_away() {
         let mut target = json!({ "a": { "b": 1, "c": 2 } });
-        patch(&mut target, &json!({ "a": { "b": null, "d": [1] } }));
-        assert_eq!(target, json!({ "a": { "c": 2, "d": [1] } }));
+        patch(&mut target, &json!({ "a": { "b": null, "d": [1], "e": {} } }));
+        assert_eq!(target, json!({ "a": { "c": 2, "d": [1], "e": {} } }));
     }
 }

@@ -2,12 +2,15 @@
 
 mod addresses;
 mod admission;
+mod api;
 mod apply;
 mod clock;
 mod cluster;
 mod controllers;
 mod defaults;
 mod deletion;
+#[cfg(test)]
+mod differential;
 mod events;
 mod eviction;
 mod fields;

@@ -2,10 +2,9 @@
 
 use super::{
     admission,
-    admission::limit_range,
+    admission::{limit_range, pod_security, quota},
     clock, json,
     json::{default, entry, holds, key_of, list, list_mut, number, text},
-    node::OBSERVER,
     random,
     store::{Refusal, Store},
 };
@@ -78,36 +77,41 @@ pub(super) fn generated_name(owner: &Value) -> String {
     format!("{base}-{}", random::suffix())
 }
 
-/// Lets the pod in as the API server does: with its service account, default resources and default tolerations.
+/// Lets the pod in as the API server does: with its service account, default resources and default tolerations, if its namespace allows it.
 pub(super) fn create(store: &Store, mut pod: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
-    let (namespace, name) = (text(&pod, "/metadata/namespace").to_owned(), text(&pod, "/metadata/name").to_owned());
+    let namespace = text(&pod, "/metadata/namespace").to_owned();
     super::defaults::fill(&mut pod);
     default(&mut pod, "/spec/serviceAccountName", json!("default"));
     let account = text(&pod, "/spec/serviceAccountName").to_owned();
     pod["spec"]["serviceAccount"] = account.clone().into();
     if store.get(&key_of("ServiceAccount", &namespace, &account)).is_none() {
-        return Err(Refusal::Forbidden(format!(
-            "pods {name:?} is forbidden: error looking up service account {namespace}/{account}: serviceaccount {account:?} not found"
-        )));
+        let words = format!("error looking up service account {namespace}/{account}: serviceaccount {account:?} not found");
+        return Err(admission::forbidden(&pod, words));
     }
-    // Our client pods are not part of what is tested.
-    let is_limited = text(&pod, "/spec/nodeName") != OBSERVER;
+    let is_limited = !admission::is_client(&pod);
     if is_limited {
-        limit_range::fill(store, &mut pod)?;
+        limit_range::fill(store, &mut pod);
     }
     admission::check_new(&pod)?;
+    tolerate_lost_nodes(&mut pod, toleration);
+    pod["status"] = json!({ "phase": "Pending", "qosClass": quality(&pod) });
     if is_limited {
         limit_range::check(store, &pod)?;
+        pod_security::check(store, &pod)?;
+        quota::check(store, &pod)?;
     }
+    store.create(pod)
+}
+
+/// Adds the default tolerations that the pod lacks.
+pub(super) fn tolerate_lost_nodes(pod: &mut Value, toleration: Duration) {
     for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
         let taint = json!({ "key": key, "effect": "NoExecute" });
-        if super::taint::tolerates(&pod, &taint).is_none() {
+        if super::taint::tolerates(pod, &taint).is_none() {
             let borne = json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": toleration.as_secs() });
             list_mut(entry(&mut pod["spec"], "tolerations")).push(borne);
         }
     }
-    pod["status"] = json!({ "phase": "Pending", "qosClass": quality(&pod) });
-    store.create(pod)
 }
 
 /// Deletes a pod as the API server does: with grace while a kubelet has it, at once otherwise.

@@ -40,6 +40,8 @@ pub(super) struct Store {
 #[derive(Default)]
 struct Inner {
     objects: BTreeMap<ObjectKey, Arc<Value>>,
+    /// What was applied last, by object.
+    applied: BTreeMap<ObjectKey, Value>,
     version: u64,
 }
 
@@ -84,6 +86,15 @@ impl Store {
         let objects = inner.objects.range(first..);
         let of_kind = objects.take_while(|(key, _)| key.kind == kind && namespace.is_none_or(|namespace| key.namespace == namespace));
         of_kind.map(|(_, object)| object.clone()).collect()
+    }
+
+    /// What was applied last under this key; null if nothing was.
+    pub(super) fn applied(&self, key: &ObjectKey) -> Value {
+        self.lock().applied.get(key).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set_applied(&self, key: ObjectKey, given: Value) {
+        self.lock().applied.insert(key, given);
     }
 
     /// Every object.

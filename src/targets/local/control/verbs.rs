@@ -5,7 +5,7 @@ use super::{
         node,
         runtime::{ExecError, FreezeError, Running, facts, power, storage},
     },
-    DISK, LOCAL_PATH, LocalTarget, apply, deletion, eviction, fields, json,
+    DISK, LOCAL_PATH, LocalTarget, api, apply, deletion, eviction, fields, json,
     json::{key_of, text},
     kubelet,
     kubelet::Instance,
@@ -136,7 +136,8 @@ impl Target for LocalTarget {
         let live = self.live(key)?;
         let mut changed = Value::clone(&live);
         merge::patch(&mut changed, patch);
-        let patched = apply::change(&self.cluster, &live, changed).map_err(|refusal| refused(key, &refusal))?;
+        let patched =
+            api::change(&self.cluster.store, &live, changed, self.cluster.options.toleration).map_err(|refusal| refused(key, &refusal))?;
         self.cluster.enforce_policies().await?;
         Ok(Value::clone(&patched))
     }

@@ -40,6 +40,7 @@ pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Val
     {
         claim["spec"]["storageClassName"] = class["metadata"]["name"].clone();
     }
+    admission::quota::check(store, &claim)?;
     store.create(claim)
 }
 

@@ -1,0 +1,69 @@
+//! Our API server, with objects applied as the event `upgrade` applies them.
+
+use super::{
+    super::{api, deletion, json, merge, store::Store},
+    answers::Server,
+    cases::Request,
+};
+use crate::{
+    manifest::{Object, Place, Refusal},
+    targets::strategy_patch,
+};
+use serde_json::Value;
+use std::{panic::Location, time::Duration};
+
+/// The real server's default.
+const TOLERATION: Duration = Duration::from_secs(300);
+
+pub(super) struct Ours {
+    store: Store,
+    /// For each request, the refusals that it met, with the lines that gave them.
+    pub(super) sites: Vec<Vec<(&'static Location<'static>, String)>>,
+}
+
+impl Ours {
+    pub(super) fn new() -> Self {
+        Self { store: Store::new(), sites: Vec::new() }
+    }
+
+    fn put(&self, object: &Object) -> Result<Value, String> {
+        if let Some(misfit) = object.misfits().into_iter().next() {
+            return Err(misfit.reason);
+        }
+        if let Some(live) = self.store.get(&json::key(&object.json))
+            && let Some(patch) = strategy_patch(&live, &object.json)
+        {
+            let mut changed = Value::clone(&live);
+            merge::patch(&mut changed, &patch);
+            api::change(&self.store, &live, changed, TOLERATION).map_err(|refusal| refusal.to_string())?;
+        }
+        api::put(&self.store, &object.json, TOLERATION).map(|stored| Value::clone(&stored)).map_err(|refusal| refusal.to_string())
+    }
+}
+
+impl Server for Ours {
+    fn create(&mut self, object: &Value) {
+        api::put(&self.store, object, TOLERATION).expect("the setting is valid");
+    }
+
+    fn apply(&mut self, request: &Request) -> Result<Value, String> {
+        let object = Object::made(request.object.clone(), Place::default());
+        // `check` asks the object as it is written, without defaults.
+        let (predicted, reply) = (object.refusals(), self.put(&object));
+        self.sites.push(Refusal::take_sites());
+        match predicted.first() {
+            Some(refusal) if reply.is_ok() => Err(format!("only `check` refuses {}", refusal.pointer)),
+            _ => reply,
+        }
+    }
+
+    fn control(&mut self, object: &Value, patch: &Value) {
+        self.store.update(&json::key(object), |object| merge::patch(object, patch)).expect("the object exists");
+    }
+
+    fn delete(&mut self, object: &Value) {
+        if let Some(live) = self.store.get(&json::key(object)) {
+            deletion::delete(&self.store, &live, None);
+        }
+    }
+}
