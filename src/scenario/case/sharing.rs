@@ -23,15 +23,20 @@ pub const DISRUPTIVE: &str = "disruptive";
 pub const SHARED: &str = "shared";
 /// The tag of scenarios that spend their time waiting for what fields and defaults impose: they take no work from others, and begin beside them.
 const WAITS: &str = "waits";
-/// How the steps begin that need the cluster for themselves, also without the tag.
-const DISTURBING: [&str; 4] =
-    ["the node of ", "the nodes that run Redis ", "the whole cluster is stopped", "a cluster without a default storage class"];
+/// Words of the steps that need the cluster for themselves, also without the tag.
+const DISTURBING: [&str; 5] = [
+    "the node of ",
+    "the nodes that run Redis ",
+    "the whole cluster is stopped",
+    "a cluster without a default storage class",
+    " nodes are schedulable",
+];
 
 impl Case {
     /// What its scenario may do, as the tags say.
     #[must_use]
     pub fn manner(&self) -> Manner {
-        let hits_a_node = self.scenario.steps.iter().any(|step| DISTURBING.iter().any(|words| step.value.starts_with(words)));
+        let hits_a_node = self.scenario.steps.iter().any(|step| DISTURBING.iter().any(|words| step.value.contains(words)));
         if self.is_tagged(DISRUPTIVE) || hits_a_node || self.injected().any(|event| event.spec().disruptive) {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {

@@ -434,7 +434,7 @@ struct Stated(Option<Course>);
 impl World {
     async fn state_metric(&mut self, step: &gherkin::Step, series: &str, value: Value) -> Step {
         let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
-        let sample = Sample::named(&series.replace("\\\"", "\""));
+        let sample = Sample::named(&words::unescaped(series));
         let sample = sample.ok_or_else(|| Failure::broken(format!("{series} is no series; write a name and its labels, {example}")))?;
         if !matches!(value, Value::Is(number) | Value::Grows(number) if number.is_finite()) {
             return Err(Failure::broken(format!("the value of {series} is no finite number")));

@@ -41,6 +41,9 @@ pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redacto
         Which::Each | Which::Count(..) => answers,
         Which::Number => {
             let arrived = answers.iter().filter(|answer| answer.status.is_success()).count();
+            if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_)) {
+                return Err(Failure::broken("no answer is a success, so nothing was counted; if that is intended, write: is 0"));
+            }
             let title = "the number of successful answers".to_owned();
             number = [Origin { title, place: None, kind: Kind::Number }.value(arrived.into())];
             &mut number[..]
@@ -371,6 +374,9 @@ mod tests {
     #[case(pages(), "the last answer contains \"tea\"", "status 429: tea; expected a success")]
     #[case(pages(), "the header \"Retry-After\" of the first answer is present", "the header Retry-After is absent")]
     #[case(pages(), "each answer is a success", "no answer")]
+    #[case(pages(), "the number of answers is at most 2", "")]
+    #[case(pages().split_off(2), "the number of answers is at most 2", "nothing was counted")]
+    #[case(pages().split_off(2), "the number of answers is 0", "")]
     #[case(pages(), "at least 2 of the answers contain \"tea\"; 1 of the answers does not arrive", "")]
     #[case(pages(), "none of the answers contains \"coffee\"", "expected a success")]
     #[case(pages(), "at most 1 of the answers is a success", "2 of 4 answers fit, and at most 1 should")]

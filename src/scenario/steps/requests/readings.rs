@@ -12,7 +12,7 @@ use crate::{
         stage::{live::container_in, names},
         words::{Addressee, Reading},
     },
-    targets::{ContainerRef, Target},
+    targets::{ContainerRef, Target, TargetError},
 };
 use serde_json::{Value, json};
 use std::{io::ErrorKind, sync::Arc, time::Duration};
@@ -103,6 +103,9 @@ async fn log_of_workload(world: &mut World, name: &str) -> Step<Answer> {
 
 /// With the log of the run before the last restart, if there is one.
 async fn log(target: &dyn Target, container: &ContainerRef) -> Step<String> {
-    let (previous, current) = (target.logs(container, true).await.unwrap_or_default(), target.logs(container, false).await?);
-    Ok(String::from_utf8_lossy(&[previous, current].concat()).into_owned())
+    let previous = match target.logs(container, true).await {
+        Err(TargetError::Missing(_)) => Vec::new(),
+        read => read?,
+    };
+    Ok(String::from_utf8_lossy(&[previous, target.logs(container, false).await?].concat()).into_owned())
 }
