@@ -4,11 +4,21 @@ use crate::{
     manifest::{
         Source,
         applications::{Connection, Dial, Fault, FaultKind, Login, NEEDLESS_PASSWORD, Via},
+        compose::is_loopback,
     },
     rules::{Category, Facts, Rule, causes::clients_cannot_connect, draft::Draft, explanation::Explanation},
     survival::observation::{Attempt, Observation, Reach},
 };
 
+const SWITCHED_OFF: Rule = Rule {
+    id: "client-switched-off",
+    category: Category::Client,
+    explanation: "An application has the address of a Redis and a switch that keeps it from connecting. No other client in the \
+        manifests reaches that Redis.",
+    fix: "Turn the switch on, or remove the Redis if nothing else uses it.",
+    example: Some(["application: {REDIS_HOST: redis, REDIS_ENABLED: 'false'}", "application: {REDIS_HOST: redis, REDIS_ENABLED: 'true'}"]),
+    ..Rule::UNKNOWN
+};
 const URL_INVALID: Rule = Rule {
     id: "client-url-invalid",
     category: Category::Client,
@@ -17,7 +27,7 @@ const URL_INVALID: Rule = Rule {
     example: Some(["application: {REDIS_URL: 'redis://redis:tcp'}", "application: {REDIS_URL: 'redis://redis:6379'}"]),
     ..Rule::UNKNOWN
 };
-const HOST_NOT_FOUND: Rule = Rule {
+pub(super) const HOST_NOT_FOUND: Rule = Rule {
     id: "client-host-not-found",
     category: Category::Client,
     explanation: "The host of an application leads to no Redis. It is a warning if other applications reach the Redis of these \
@@ -96,11 +106,22 @@ const REACHES_REPLICA: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
-pub(super) const RULES: &[Rule] =
-    &[URL_INVALID, HOST_NOT_FOUND, WRONG_PORT, TLS_MISMATCH, BLOCKED, CANNOT_LOG_IN, WRONG_DATABASE, ACL_USER_LOST, REACHES_REPLICA];
+pub(super) const RULES: &[Rule] = &[
+    SWITCHED_OFF,
+    URL_INVALID,
+    HOST_NOT_FOUND,
+    WRONG_PORT,
+    TLS_MISMATCH,
+    BLOCKED,
+    CANNOT_LOG_IN,
+    WRONG_DATABASE,
+    ACL_USER_LOST,
+    REACHES_REPLICA,
+];
 
 fn rule(kind: Option<FaultKind>) -> &'static Rule {
     match kind {
+        Some(FaultKind::SwitchedOff) => &SWITCHED_OFF,
         Some(FaultKind::Url) => &URL_INVALID,
         Some(FaultKind::Host) => &HOST_NOT_FOUND,
         Some(FaultKind::Port) => &WRONG_PORT,
@@ -134,19 +155,68 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
         draft.finding.events = Vec::from_iter(observation.event);
         Some(draft)
     };
-    facts.usage.connections.iter().enumerate().filter(|(_, connection)| connection.outdated.is_none()).filter_map(finding).collect()
+    let current = facts.usage.connections.iter().enumerate().filter(|(_, connection)| connection.outdated.is_none());
+    let advised = |(index, connection): (usize, &Connection)| {
+        let mut draft = finding((index, connection))?;
+        if let (Some(text), Some(fix)) = (exact_fix(facts, connection, &draft), &mut draft.finding.fix) {
+            fix.text = text;
+        }
+        Some(draft)
+    };
+    current.filter_map(advised).collect()
+}
+
+/// The advice for these manifests, where the rule's own is for any.
+fn exact_fix(facts: &Facts<'_>, connection: &Connection, draft: &Draft) -> Option<String> {
+    let is_compose = facts.is_compose(&facts.redis.server);
+    if draft.is(&BLOCKED) {
+        Some(if is_compose { "Put both services on one network." } else { "Admit the application in the policy." }.into())
+    } else if draft.is(&WRONG_PORT) {
+        let (server, service) = (&facts.redis.server, &connection.dial.as_ref()?.service);
+        let is_closed = !is_compose && facts.sentinels().is_empty() && server.services.iter().all(|own| own.key != *service);
+        let is_its_own = connection.dial.as_ref()?.server == server.id.workload && server.port != 0;
+        (is_closed && is_its_own).then(|| format!("Set the `targetPort` of Service {} to {}.", service.name, server.port))
+    } else if draft.is(&HOST_NOT_FOUND) {
+        // Any other host may be that of a Redis which other files deploy.
+        let is_meant =
+            connection.fault.as_ref()?.source == Source::Written || connection.address.split(':').next().is_some_and(is_loopback);
+        let named = only_host(facts, connection).filter(|_| is_meant).map(|host| format!("Use the host `{host}`."));
+        named.or_else(|| is_compose.then(|| "Use the name of a Redis service as the host.".into()))
+    } else {
+        None
+    }
+}
+
+/// The host by which this client reaches the only Redis of a namespace. A Service of several pods may lead to replicas.
+fn only_host(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+    let (server, namespace) = (&facts.redis.server, &facts.redis.server.id.workload.namespace);
+    if facts.pods() != 1 || facts.roles.servers().any(|other| other.id.workload.namespace == *namespace && other.id != server.id) {
+        return None;
+    } else if facts.is_compose(server) {
+        return Some(facts.object()?.written_name().to_owned());
+    }
+    let name = &server.services.iter().min_by_key(|service| service.headless)?.key.name;
+    let host = if connection.workload.namespace == *namespace { name.clone() } else { format!("{name}.{namespace}") };
+    // Its host may be right, and the Service wrong.
+    (connection.address.split(['.', ':']).next() != Some(name.as_str()) || connection.workload.namespace != *namespace).then_some(host)
 }
 
 fn predicted(connection: &Connection) -> Option<Draft> {
     let Fault { kind, why, place, source } = connection.fault.as_ref()?;
     let (verb, when) = match kind {
+        FaultKind::SwitchedOff => ("does not use", ""),
         FaultKind::UserLost => ("would lose", " at a restart"),
         FaultKind::Replica => ("would lose", " at a failover"),
         _ => ("cannot use", ""),
     };
     let explanation = Explanation { why: format!("{}{when}: {why}", start(connection, verb)), ..Explanation::default() };
     let explanation = explanation.at(place.clone()).predicted();
-    Some(finding(connection, Some(*kind), if kind.needs_event() { explanation } else { explanation.fails(source.clone()) }))
+    let explanation = match kind {
+        FaultKind::SwitchedOff => explanation.rests_on(source.clone()),
+        _ if kind.needs_event() => explanation,
+        _ => explanation.fails(source.clone()),
+    };
+    Some(finding(connection, Some(*kind), explanation))
 }
 
 fn observed(connection: &Connection, attempt: &Attempt, observation: &Observation) -> Option<Draft> {
@@ -205,5 +275,5 @@ fn finding(connection: &Connection, kind: Option<FaultKind>, mut explanation: Ex
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
     explanation.sources.extend(connection.sources.of(kind).cloned());
-    Draft::new(rule(kind), explanation)
+    Draft::new(rule(kind), explanation.hint_if(connection.is_assumed))
 }

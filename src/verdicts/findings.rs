@@ -2,7 +2,7 @@
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
-    finding::{Basis, Finding, Severity},
+    finding::{Basis, Finding, Fix, Severity},
     rule_ids::CAUSE_UNKNOWN,
     step_and_message,
     survival::{Fate, Survival},
@@ -116,8 +116,7 @@ impl Finding {
     /// The evidence and the fix, each with its name.
     pub(crate) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let fix = self.fix.iter().map(|fix| ("fix", fix.text.as_str()));
-        let risky = self.fix.iter().filter(|fix| !fix.safe_for_existing_data);
-        let caution = risky.map(|_| ("caution", "Rolling this out can lose existing data. Back it up first."));
+        let caution = self.fix.iter().filter_map(|fix| Some(("caution", fix.general_caution()?)));
         self.evidence
             .iter()
             .map(|line| ("evidence", line.as_str()))
@@ -126,6 +125,14 @@ impl Finding {
             .chain(self.fix.iter().flat_map(|fix| &fix.steps).map(|step| ("caution", step.as_str())))
             .chain(self.fix.iter().filter_map(|fix| Some(("values", fix.values.as_deref()?.trim_end()))))
             .chain(self.accepted.iter().map(|reason| ("accepted", reason.as_str())))
+    }
+}
+
+impl Fix {
+    /// For a change that is unsafe, unless its text or its steps say what to do about that.
+    pub(crate) fn general_caution(&self) -> Option<&'static str> {
+        let is_said = !self.steps.is_empty() || self.text.contains("Copy the data first");
+        (!self.safe_for_existing_data && !is_said).then_some("Rolling this out can lose existing data. Back it up first.")
     }
 }
 
@@ -181,6 +188,16 @@ impl Verdict {
     /// What is true of most Redis, or does not matter for the use of these.
     pub(crate) fn hints(&self) -> Vec<Reported> {
         self.findings_and_hints().into_iter().filter(|reported| reported.finding.is_hint).collect()
+    }
+
+    /// Each finding as it was made, with the name of its system.
+    pub(crate) fn findings_mut(&mut self) -> Vec<(&str, &mut Finding)> {
+        let mut all: Vec<_> = self.other_findings.iter_mut().map(|reported| (reported.system.as_str(), &mut reported.finding)).collect();
+        for ScenarioResult { system, findings, survival, .. } in &mut self.scenarios {
+            let (system, of_event) = (system.as_str(), survival.iter_mut().flat_map(|survival| &mut survival.details.findings));
+            all.extend(findings.iter_mut().chain(of_event).map(|finding| (system, finding)));
+        }
+        all
     }
 
     fn findings_and_hints(&self) -> Vec<Reported> {

@@ -1,5 +1,6 @@
 //! Tries the change of each rule on a copy, and keeps it if the finding is gone and nothing got worse.
 
+mod outside;
 mod request;
 mod search;
 mod tree;
@@ -21,6 +22,7 @@ use crate::{
     verdicts::Exit,
 };
 use anyhow::Context as _;
+use outside::Outside;
 pub(crate) use request::Request;
 use search::{Search, Target};
 use std::{
@@ -51,11 +53,13 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     let file = request.config_file.or(Some(Path::new(config_file::FILE)).filter(|file| file.exists())).map(|file| here.join(file));
     let evidence = ["--evidence".to_owned(), here.join(&what.evidence).display().to_string()];
     let options = |what: &Selection| [what.options(file.as_deref()), evidence.to_vec()].concat();
+    let copies = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
     let search = Search {
         request,
         options: options(&what.of_a_path()),
         system: what.manifests_given().map(|_| [names, options(&what)].concat()),
-        scratch: scratch.path().canonicalize().context("the temporary folder cannot be read")?,
+        outside: Outside::of(&deployments, &here, &copies, &loading)?,
+        scratch: copies,
         here: here.clone(),
         loading: loading.clone(),
     };

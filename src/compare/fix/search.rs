@@ -1,6 +1,7 @@
 //! The search for fixes: one finding after the other, each change tried on every deployment that reads its files.
 
 use super::{
+    outside::{Change, Outside},
     request::{Demands, Request},
     tree::Tree,
     trial::Trial,
@@ -40,6 +41,7 @@ pub(super) struct Search<'a> {
     pub(super) here: PathBuf,
     pub(super) scratch: PathBuf,
     pub(super) loading: LoadOptions,
+    pub(super) outside: Outside,
     /// The arguments of `verify` that name files and the target.
     pub(super) options: Vec<String>,
     /// Those that test the system's guarantees, if a system was named.
@@ -302,13 +304,22 @@ impl Search<'_> {
                 (Some(reason), ..) => Err(reason.clone()),
                 (_, Err(error), _) | (_, _, Err(error)) => Err(error.to_string()),
                 (_, Ok((before, _)), Ok((after, _))) => {
-                    guard::judge(&before, &after, &failure.finding.subject).map(|passed| (before, passed))
+                    guard::judge(&before, &after, &failure.finding.subject).map(|passed| (before, after, passed))
                 }
             };
-            let (before, Passed { workloads, risks, other_data, preparations }) = match guarded {
+            let (before, after, passed) = match guarded {
                 Ok(guarded) => guarded,
                 Err(reason) => return Ok(Err(named(reason))),
             };
+            if reader == index {
+                let change =
+                    Change { fixed: &failure.finding, edits, trees: [&progress.tree, edited], sets: [&before, &after], passed: &passed };
+                match Box::pin(self.outside.judge(&change, &self.request.config)).await? {
+                    Ok(steps) => tested.migration = steps,
+                    Err(reason) => return Ok(Err(reason)),
+                }
+            }
+            let Passed { workloads, risks, other_data, preparations, .. } = passed;
             let events = progress.events.as_ref().filter(|_| reader == index);
             let (after, rollout) = if self.request.what.is_local {
                 futures::join!(self.verify(target, &new, events), self.roll_out(target, &before, &new))

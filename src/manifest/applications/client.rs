@@ -3,6 +3,30 @@
 use super::settings::{self, Setting};
 use crate::manifest::{Container, Index, object::json};
 
+/// The images of servers that take no address of a Redis from their variables.
+const NO_CLIENTS: &str = "adminer caddy cassandra certbot clickhouse-server cloudflared couchdb elasticsearch haproxy httpd influxdb kafka \
+    kibana mailhog mailpit mariadb meilisearch memcached minio mongo mongodb mysql nats neo4j nginx opensearch pgadmin4 pgbouncer \
+    pgvector phpmyadmin postgis postgres postgresql prometheus qdrant rabbitmq timescaledb traefik typesense watchtower zookeeper";
+
+/// What shows that a container uses Redis, besides the variables of an env file. The weakest comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Evidence {
+    Nothing,
+    /// It is a worker, or has another setting for Redis.
+    Likely,
+    /// It depends on Redis.
+    Written,
+}
+
+/// A setting that a container gets with all others of an env file, ConfigMap or Secret.
+#[derive(Clone, Debug)]
+pub(super) struct Bundled {
+    pub(super) bundles: Vec<String>,
+    /// Its Dockerfile, or its image without the tag.
+    pub(super) program: String,
+    pub(super) evidence: Evidence,
+}
+
 pub(super) struct Client<'c> {
     pub(super) container: &'c Container<'c>,
     pub(super) settings: Vec<Setting>,
@@ -11,7 +35,13 @@ pub(super) struct Client<'c> {
 
 impl<'c> Client<'c> {
     pub(super) fn of(set: &Index<'_>, container: &'c Container<'c>) -> Self {
-        Self { container, settings: settings::of(set, container), has_hidden_settings: has_hidden_settings(set, container) }
+        let mut settings = settings::of(set, container);
+        if settings.iter().any(Setting::is_bundled) {
+            let image = container.image();
+            let is_no_client = !container.workload.object.is_built() && NO_CLIENTS.split(' ').any(|name| name == image.base());
+            settings.retain(|setting| !is_no_client || !setting.is_bundled());
+        }
+        Self { container, settings, has_hidden_settings: has_hidden_settings(set, container) }
     }
 
     /// Whether it is built from the project's code or mounts files. Either may add to an address.

@@ -40,6 +40,7 @@ const STRINGS: [&str; 5] = ["connection", "string", "strings", "connectionstring
 const ROLES: [&str; 10] = ["sentinel", "master", "primary", "cluster", "write", "read", "replica", "slave", "reader", "service"];
 /// Names with one of these words are about another program, or about the container itself.
 const OTHERS: [&str; 10] = ["exporter", "metrics", "commander", "insight", "listen", "bind", "http", "ui", "announce", "image"];
+const SWITCHES: [&str; 5] = ["enabled", "enable", "use", "disabled", "disable"];
 
 /// What a container is told about one Redis.
 pub(super) struct Configured<'s> {
@@ -54,6 +55,8 @@ pub(super) struct Configured<'s> {
     pub(super) password: Option<&'s Setting>,
     pub(super) sentinel_password: Option<&'s Setting>,
     pub(super) sources: Sources,
+    /// The setting that keeps the application from using it, such as `redis.enabled: false`.
+    pub(super) switched_off_by: Option<&'s Setting>,
 }
 
 fn is_among(word: &str, words: &[&str]) -> bool {
@@ -62,6 +65,11 @@ fn is_among(word: &str, words: &[&str]) -> bool {
 
 fn is_on(setting: &Setting) -> Option<bool> {
     setting.known().map(|value| !["false", "0", "no", "off", ""].contains(&value.to_lowercase().as_str()))
+}
+
+/// Whether a switch such as `REDIS_ENABLED` or `REDIS_DISABLED` turns Redis off.
+fn switches_off(switch: &Setting) -> bool {
+    is_on(switch) == Some(switch.has_word(&["disabled", "disable"]))
 }
 
 /// Whether a value is a number or a switch.
@@ -85,15 +93,6 @@ pub(super) fn names_a_redis(setting: &Setting) -> bool {
 }
 
 pub(super) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
-    let turns_it_off = |setting: &Setting| {
-        setting.words.len() == 2
-            && setting.has_product_name()
-            && setting.has_word(&["enabled", "enable", "use"])
-            && is_on(setting) == Some(false)
-    };
-    if settings.iter().any(turns_it_off) {
-        return Vec::new();
-    }
     settings.iter().filter(|setting| !setting.has_word(&OTHERS)).filter_map(|setting| Configured::of(setting, settings)).collect()
 }
 
@@ -141,6 +140,9 @@ impl<'s> Configured<'s> {
         };
         let sources =
             Sources { host, port: given(port), tls: added(tls), user: added(user), password: given(password), database: added(database) };
-        Some(Self { setting, stem, address, is_redis, user, password, sentinel_password, sources })
+        // The first one counts, because variables override files.
+        let for_all = settings.iter().find(|other| other.words.len() == 2 && other.has_word(&SWITCHES) && other.has_product_name());
+        let switched_off_by = for_all.into_iter().chain(beside(own, &SWITCHES)).find(|switch| switches_off(switch));
+        Some(Self { setting, stem, address, is_redis, user, password, sentinel_password, sources, switched_off_by })
     }
 }

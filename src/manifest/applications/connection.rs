@@ -1,7 +1,7 @@
 //! Makes a connection of what a container is configured with: how to try it, and what the manifests show to be wrong with it.
 
 use super::{
-    client::Client,
+    client::{Bundled, Client},
     configured::Configured,
     destination::{Destination, Entrance, Found, Network},
     fault::{Fault, FaultKind, Sources},
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::manifest::{ObjectKey, Place, Source, Workload, object::index::leads_to, redis::roles::Redis};
 use serde_json::{Map, Value};
+use std::collections::BTreeSet;
 
 /// Words in the names of Services and variables that are meant for reading.
 const FOR_READERS: [&str; 6] = ["read", "reader", "readonly", "replica", "ro", "slave"];
@@ -33,7 +34,9 @@ pub(crate) enum Outdated {
 pub(crate) struct Connection {
     /// `Deployment shop/web`, or `service web`.
     pub(crate) clients: Vec<String>,
-    /// The first of them.
+    /// Those of them that have nothing but an env file which other programs have too.
+    pub(crate) doubtful: BTreeSet<String>,
+    /// The first of `clients`.
     pub(crate) workload: ObjectKey,
     pub(crate) labels: Map<String, Value>,
     /// `REDIS_URL`.
@@ -50,6 +53,9 @@ pub(crate) struct Connection {
     /// What the manifests do not show.
     pub(crate) unknown: Option<String>,
     pub(crate) is_external: bool,
+    pub(super) bundled: Option<Bundled>,
+    /// It has a fault, and only an env file that it shares with a client suggests that it uses Redis.
+    pub(crate) is_assumed: bool,
     /// Set if it exists only between an upgrade and the next restart of that end.
     pub(crate) outdated: Option<Outdated>,
 }
@@ -99,6 +105,7 @@ impl Connection {
     pub(super) fn new(workload: &Workload<'_>, setting: &Setting, address: String) -> Self {
         Self {
             clients: vec![workload.object.subject()],
+            doubtful: BTreeSet::new(),
             workload: workload.object.key(),
             labels: workload.labels().clone(),
             setting: if setting.name.is_empty() { "an argument".into() } else { setting.name.clone() },
@@ -110,6 +117,8 @@ impl Connection {
             sources: Sources::default(),
             unknown: None,
             is_external: false,
+            bundled: None,
+            is_assumed: false,
             outdated: None,
         }
     }
@@ -129,7 +138,8 @@ impl Connection {
             format!("{}{}", network.written(host, workload.object), port.map(|port| format!(":{port}")).unwrap_or_default())
         };
         let shown = address.hosts.iter().map(shown).collect::<Vec<_>>().join(",");
-        let mut connection = Self { sources: configured.sources.clone(), ..Self::new(workload, configured.setting, shown) };
+        let bundled = client.bundled(network, configured.setting);
+        let mut connection = Self { sources: configured.sources.clone(), bundled, ..Self::new(workload, configured.setting, shown) };
         if let Some(flaw) = address.flaw {
             connection.address.clear();
             connection.blame(FaultKind::Url, flaw, Source::inferred("its library refuses such a URL, as most do"));
@@ -171,6 +181,20 @@ impl Connection {
             Destination::External | Destination::Loopback { .. } | Destination::Found(_) => connection.is_external = true,
         }
         Some(connection)
+    }
+
+    /// `None` unless a switch keeps the application from a Redis of the set.
+    pub(super) fn switched_off(network: &Network<'_>, client: &Client<'_>, configured: &Configured<'_>) -> Option<Self> {
+        let Setting { name, place, source, is_in_file, .. } = configured.switched_off_by?;
+        let connection = Self::of(network, client, configured).filter(|connection| connection.dial.is_some())?;
+        let is_final = !(*is_in_file && client.has_hidden_settings);
+        let source = source.clone().max(Source::written_if(is_final, "no other setting overrides this one"));
+        let fault = Fault { kind: FaultKind::SwitchedOff, why: format!("{name} switches it off"), place: place.clone(), source };
+        Some(Self { dial: None, unknown: None, bundled: None, fault: Some(fault), ..connection })
+    }
+
+    pub(super) fn has_fault(&self, kind: FaultKind) -> bool {
+        self.fault.as_ref().is_some_and(|fault| fault.kind == kind)
     }
 
     fn blame(&mut self, kind: FaultKind, why: impl Into<String>, source: Source) {

@@ -15,6 +15,8 @@ pub(crate) struct Fault {
 /// In the order in which a client meets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum FaultKind {
+    /// A setting keeps the application from connecting.
+    SwitchedOff,
     Url,
     Host,
     Port,
@@ -55,7 +57,7 @@ impl Sources {
             Some(FaultKind::Login) => vec![&self.user, &self.password],
             Some(FaultKind::UserLost) => vec![&self.user],
             Some(FaultKind::Database) => vec![&self.database],
-            Some(FaultKind::Url | FaultKind::Host | FaultKind::Blocked | FaultKind::Replica) | None => Vec::new(),
+            Some(FaultKind::SwitchedOff | FaultKind::Url | FaultKind::Host | FaultKind::Blocked | FaultKind::Replica) | None => Vec::new(),
         };
         [&self.host].into_iter().chain(own)
     }

@@ -85,19 +85,20 @@ pub(super) fn read(set: &Index<'_>, configured: &Configured<'_>, client: &Client
         return (Login::Given { user: Some(user).filter(|user| !user.is_empty() && user != "default"), password }, None);
     }
     let passwords = usual_words(&[Kind::Password, Kind::Auth, Kind::Secret]);
+    let has_same_value = |setting: &Setting| setting.value.is_some() && server.is_some_and(|its| its.value == setting.value);
     let may_be_it = |setting: &&Setting| {
         let is_named = (setting.has_word(&passwords) || setting.name == "-a") && !matches!(setting.value.as_deref(), Some("" | "null"));
         let is_of_redis =
             setting.has_product_name() || setting.has_word(&["rediscli", "cache", "queue", "broker"]) || setting.words.len() == 1;
-        is_named && is_of_redis
-            || has_same_secret(setting)
-            || setting.value.is_some() && server.is_some_and(|its| its.value == setting.value)
+        is_named && is_of_redis || has_same_secret(setting) || has_same_value(setting) && setting.known() != Some(STAND_IN_PASSWORD)
     };
     match settings.iter().find(may_be_it) {
         Some(other) if !is_open => {
             unknown(&format!("it may come from {}", if other.name.is_empty() { "an argument" } else { &other.name }))
         }
         None if !is_open && client.has_hidden_settings => unknown("it may be in a Secret or env file that is missing"),
+        // All unset passwords have one stand-in, so it does not show which of them is for Redis.
+        None if !is_open && settings.iter().any(has_same_value) => unknown("no file holds it, or that of Redis"),
         _ => (Login::Anonymous, None),
     }
 }

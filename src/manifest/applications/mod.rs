@@ -19,12 +19,13 @@ mod uses;
 mod workers;
 
 use self::{
-    client::Client,
+    client::{Bundled, Client, Evidence},
     destination::{NOT_ELSEWHERE, Network},
+    settings::Setting,
 };
 use super::{
-    Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Source,
-    redis::roles::Redis,
+    Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Source, Workload,
+    redis::{relevant::left_alone, roles::Redis},
     render::compose::{Development, Names},
 };
 use crate::base::{products, redact::Redactor};
@@ -44,6 +45,8 @@ pub use uses::Use;
 pub(crate) use uses::{Origin, Purpose};
 pub(crate) use workers::{RunApplications, Workers};
 
+const USES_SHARED_SETTING: &str = "it uses this setting, which it shares with other workloads";
+
 #[derive(Default)]
 pub(crate) struct Applications {
     /// Equal connections are one.
@@ -54,6 +57,8 @@ pub(crate) struct Applications {
     by_redis: HashMap<ObjectKey, Vec<usize>>,
     hints: HashMap<ObjectKey, Vec<Vec<Purpose>>>,
     restores: HashMap<ObjectKey, Restore>,
+    /// The workloads that have an address of a Redis.
+    clients: BTreeSet<ObjectKey>,
     /// The workloads that only use Redis. Nothing that a test needs comes from their images.
     users: HashSet<ObjectKey>,
     /// By Redis workload: the namespaces, Services and policies that decide whether its connections work.
@@ -83,6 +88,8 @@ pub(crate) struct Usage {
     pub(crate) hides_findings: bool,
     /// `None` also if it only looks like a Redis for development, and a client or the user says what it is for.
     pub(crate) development: Option<Development>,
+    /// Its findings are only compared with others, so their advice is not worked out.
+    pub(crate) needs_no_advice: bool,
 }
 
 impl Usage {
@@ -119,20 +126,30 @@ impl Applications {
         let parts = roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
         let parts: HashSet<_> =
             parts.chain(roles.exporters.iter().map(|exporter| &exporter.id)).map(|id| (&id.workload, &id.pointer)).collect();
-        let mut all = Vec::new();
+        let (mut all, mut doubtful) = (Vec::new(), Vec::new());
         for workload in set.all.workloads() {
             let key = workload.object.key();
             let mut is_user = key.kind != "Job";
             for container in workload.containers().filter(|container| !container.init) {
                 let is_part = parts.contains(&(&key, &container.pointer));
                 is_user &= !is_part && !may_set_redis_up(set, &container);
-                if !is_part {
-                    all.extend(applications.read(&network, &container));
+                if is_part {
+                    continue;
+                }
+                let client = Client::of(set, &container);
+                if client.settings.iter().any(Setting::is_bundled) && client.evidence(&network) == Evidence::Nothing {
+                    doubtful.push(container.clone());
+                } else {
+                    all.extend(applications.read(&network, &client));
                 }
             }
             applications.users.extend(is_user.then_some(key));
         }
+        // Reports name the first client.
+        all.extend(doubtful.iter().flat_map(|container| applications.read(&network, &Client::of(set, container))));
+        compare_bundles(&mut all);
         compare_clients(&network, &mut all);
+        applications.clients = all.iter().filter(|one| !one.is_external).map(|one| one.workload.clone()).collect();
         let mut known = BTreeMap::new();
         for mut connection in all {
             if connection.redis.is_empty() {
@@ -148,11 +165,20 @@ impl Applications {
         Self { restores: restores.collect(), names: Names::of(set.all), ..applications }
     }
 
+    /// The connections of a set that has no Redis.
+    pub(crate) fn without_redis(set: &Index<'_>) -> Self {
+        let (roles, mut applications) = (Roles::default(), Self::default());
+        let network = Network::of(set, &roles, &[]);
+        let containers = set.all.workloads().flat_map(|workload| workload.containers()).filter(|container| !container.init);
+        let connections = containers.flat_map(|container| applications.read(&network, &Client::of(set, &container))).collect();
+        Self { connections, ..applications }
+    }
+
     /// The connections of one container.
-    fn read(&mut self, network: &Network<'_>, container: &Container<'_>) -> Vec<Connection> {
-        let (client, workload) = (Client::of(network.set, container), &container.workload);
-        let (settings, configured) = (&client.settings, configured::all(&client.settings));
-        let mut found: Vec<_> = configured.iter().filter_map(|one| Some((one, Connection::of(network, &client, one)?))).collect();
+    fn read(&mut self, network: &Network<'_>, client: &Client<'_>) -> Vec<Connection> {
+        let (container, workload, settings) = (client.container, &client.container.workload, &client.settings);
+        let (off, configured): (Vec<_>, Vec<_>) = configured::all(settings).into_iter().partition(|one| one.switched_off_by.is_some());
+        let mut found: Vec<_> = configured.iter().filter_map(|one| Some((one, Connection::of(network, client, one)?))).collect();
         let working: Vec<_> = found.iter().filter(|(_, connection)| connection.fault.is_none()).map(|(one, _)| one.stem).collect();
         let has_variable = found.iter().any(|(one, _)| !one.setting.is_in_file);
         // A file may have defaults that a variable overrides, and settings for other environments.
@@ -160,7 +186,7 @@ impl Applications {
         let writers =
             found.iter().filter_map(|(_, connection)| Some((&connection.redis, connection.dial.as_ref().filter(|dial| dial.writes)?)));
         let writers: BTreeSet<_> = writers.map(|(redis, dial)| (redis.clone(), dial.hosts.clone())).collect();
-        let mut connections = Vec::new();
+        let mut connections = Vec::from_iter(off.iter().find_map(|one| Connection::switched_off(network, client, one)));
         for (one, mut connection) in found {
             let beside = [one.password, one.sentinel_password].into_iter().flatten().filter_map(|setting| setting.value.as_ref());
             self.passwords.extend(beside.chain(&one.address.password).filter(|password| !password.starts_with('$')).cloned());
@@ -206,11 +232,13 @@ impl Applications {
             sources,
             unknown,
             redis,
+            connection.is_assumed,
         ));
         let index = *known.entry(key).or_insert(self.connections.len());
         if let Some(equal) = self.connections.get_mut(index) {
             equal.clients.extend(connection.clients);
             equal.clients.dedup();
+            equal.doubtful.extend(connection.doubtful);
             return;
         }
         for redis in redis {
@@ -250,6 +278,7 @@ impl Applications {
             cache: hints.iter().flatten().find(|purpose| purpose.kind == Use::Cache).cloned(),
             restore: self.restores.get(key).cloned(),
             hides_findings,
+            needs_no_advice: false,
         }
     }
 
@@ -263,6 +292,23 @@ impl Applications {
 
     pub(crate) fn only_uses_redis(&self, workload: &ObjectKey) -> bool {
         self.users.contains(workload)
+    }
+
+    /// One sentence about the objects that neither Redis nor its clients need; `None` if there are none.
+    pub(crate) fn unrelated(&self, set: &ManifestSet, roles: &Roles) -> Option<String> {
+        roles.servers().next()?;
+        let index = Index::of(set);
+        let related: HashSet<ObjectKey> = index.relevant_with(roles, self.clients.iter()).map(Object::key).collect();
+        left_alone(set.objects.iter().filter(|object| !related.contains(&object.key())).map(Object::kind))
+    }
+
+    /// One workload for each connection to this Redis, with the objects that decide whether it works.
+    pub(crate) fn clients_of<'a>(&'a self, set: &'a Index<'a>, redis: &Redis) -> Vec<&'a Object> {
+        let key = &redis.server.id.workload;
+        let clients = self.by_redis.get(key).into_iter().flatten().filter_map(|index| set.get(&self.connections[*index].workload));
+        // The Service of a Compose service has its networks.
+        let with_services = clients.filter_map(Workload::of).flat_map(|client| set.selectors("Service", &client).chain([client.object]));
+        with_services.chain(self.surroundings.get(key).into_iter().flat_map(BTreeMap::values)).collect()
     }
 
     /// Takes out the workloads that only use Redis.
@@ -312,16 +358,55 @@ fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
         || container.ports().iter().any(|port| [6379, 26379].contains(port))
 }
 
+/// The programs that get one setting from one bundle.
+#[derive(Default)]
+struct Sharers {
+    all: HashSet<String>,
+    working: HashSet<String>,
+    /// Something else shows that they use Redis.
+    evident: HashSet<String>,
+}
+
+/// An env file that several workloads share shows that one of them uses Redis, and not that each does.
+fn compare_bundles(all: &mut [Connection]) {
+    let keys = |one: &Connection| {
+        let bundles = one.bundled.iter().flat_map(|bundled| &bundled.bundles);
+        bundles.map(|bundle| (bundle.clone(), one.setting.clone())).collect::<Vec<_>>()
+    };
+    let mut sharers = HashMap::<_, Sharers>::new();
+    for (one, Bundled { program, evidence, .. }) in all.iter().filter_map(|one| Some((one, one.bundled.as_ref()?))) {
+        for key in keys(one) {
+            let Sharers { all, working, evident } = sharers.entry(key).or_default();
+            all.insert(program.clone());
+            working.extend((one.dial.is_some() && one.fault.is_none()).then(|| program.clone()));
+            evident.extend((*evidence > Evidence::Nothing).then(|| program.clone()));
+        }
+    }
+    for one in all {
+        let groups: Vec<&Sharers> = keys(one).iter().filter_map(|key| sharers.get(key)).collect();
+        let Some(Bundled { program, .. }) = one.bundled.as_ref().filter(|bundled| bundled.evidence < Evidence::Written) else { continue };
+        let is_doubtful = groups.iter().any(|group| group.all.len() > 1) && groups.iter().all(|group| !group.evident.contains(program));
+        let mut meant = groups.iter().flat_map(|group| [&group.working, &group.evident]);
+        let is_for_another = meant.clone().any(|programs| !programs.is_empty()) && meant.all(|programs| !programs.contains(program));
+        one.is_assumed = one.fault.is_some() && is_for_another;
+        one.doubtful.extend(one.clients.iter().filter(|_| is_doubtful).cloned());
+        if one.is_assumed || one.fault.is_some() && groups.iter().any(|group| !group.working.is_empty()) {
+            one.sources.host = Source::inferred(USES_SHARED_SETTING);
+        }
+    }
+}
+
 /// Weighs the facts of each connection by what the other clients do.
-fn compare_clients(network: &Network<'_>, all: &mut [Connection]) {
+fn compare_clients(network: &Network<'_>, all: &mut Vec<Connection>) {
     let reached: HashSet<ObjectKey> = all.iter().filter(|one| one.dial.is_some()).flat_map(|one| one.redis.clone()).collect();
+    all.retain(|one| !one.has_fault(FaultKind::SwitchedOff) || one.redis.iter().all(|redis| !reached.contains(redis)));
     let shared = |one: &Connection| (one.setting.clone(), one.place.clone());
     let working: HashSet<_> = all.iter().filter(|one| one.dial.is_some() && one.fault.is_none()).map(shared).collect();
     for connection in all.iter_mut() {
         if connection.fault.is_some() && working.contains(&shared(connection)) {
-            connection.sources.host = Source::inferred("it uses this setting, which it shares with other workloads");
+            connection.sources.host = Source::inferred(USES_SHARED_SETTING);
         }
-        if connection.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::Host) {
+        if connection.has_fault(FaultKind::Host) {
             let redis = connection.redis.iter().flat_map(|key| network.redis_behind(key));
             let mut unused = redis.filter(|redis| !reached.contains(&redis.server.id.workload));
             // A replica has no clients of its own, and a Redis without a Service may have it in other files.

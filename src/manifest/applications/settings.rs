@@ -23,6 +23,8 @@ pub(super) struct Setting {
     pub(super) holder: Option<(ObjectKey, String)>,
     pub(super) place: Place,
     pub(super) is_in_file: bool,
+    /// The env files, ConfigMap or Secret of which the container takes all variables, if it is one of those.
+    pub(super) bundles: Vec<String>,
     /// How it is known that the application gets it.
     pub(super) source: Source,
 }
@@ -31,11 +33,15 @@ impl Setting {
     fn new(name: &str, value: Option<String>, place: Place) -> Self {
         let mut words = words(name);
         words.retain(|word| word.parse::<u32>().is_err());
-        Self { name: name.to_owned(), words, value, holder: None, place, is_in_file: false, source: Source::Written }
+        Self { name: name.to_owned(), words, value, holder: None, place, is_in_file: false, bundles: Vec::new(), source: Source::Written }
     }
 
     pub(super) fn has_word(&self, words: &[&str]) -> bool {
         self.words.iter().any(|word| words.contains(&word.as_str()))
+    }
+
+    pub(super) fn is_bundled(&self) -> bool {
+        !self.bundles.is_empty()
     }
 
     /// Whether a word of its name is that of Redis or of a server like it.
@@ -64,7 +70,12 @@ pub(super) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
         let value = variable.value.as_deref().map(|value| if value.contains("$(") { value.to_owned() } else { expanded(value, &known) });
         // The rest of a URL still shows which Redis is used, and for what.
         let value = value.filter(|value| value.contains("://") || !container.workload.object.lacks_part_of(&variable.name));
-        settings.push(Setting { holder: variable.source.clone(), ..Setting::new(&variable.name, value, variable.place.clone()) });
+        let is_listed = || container.json["env"].as_array().into_iter().flatten().any(|entry| entry["name"] == variable.name.as_str());
+        let bundles = match &variable.source {
+            Some((key, _)) if !is_listed() => vec![key.to_string()],
+            _ => container.workload.object.env_files_of(&variable.name),
+        };
+        settings.push(Setting { holder: variable.source.clone(), bundles, ..Setting::new(&variable.name, value, variable.place.clone()) });
     }
     let mut arguments = Vec::new();
     for (pointer, text) in ["command", "args"].into_iter().flat_map(|field| container.items(field)) {

@@ -80,6 +80,10 @@ fn summaries(yaml: &str) -> String {
 #[case::secret_url("REDIS_URL=?", "unknown")]
 #[case::placeholder("REDIS_URL=redis://${HOST}", "unknown")]
 #[case::turned_off("REDIS_ENABLED=false REDIS_HOST=sessions", "")]
+#[case::switched_off("REDIS_ENABLED=false REDIS_HOST=redis", "SwitchedOff")]
+#[case::disabled("APP_REDIS_DISABLED=true APP_REDIS_HOST=redis", "SwitchedOff")]
+#[case::not_disabled("REDIS_DISABLED=false REDIS_URL=redis://:pw@redis", "database 0")]
+#[case::one_of_two_switched_off("CACHE_ENABLED=false CACHE_URL=redis://redis/1 QUEUE_URL=redis://:pw@redis", "database 0")]
 #[case::another_server("DATABASE_HOST=db DATABASE_URL=postgres://db", "")]
 fn a_connection_is_read(#[case] variables: &str, #[case] expected: &str) {
     assert_eq!(summaries(&(redis("--requirepass, pw") + &application("web", "shop", variables))), expected);
@@ -150,6 +154,54 @@ fn five_thousand_equal_connections_are_one() {
 #[case::nothing("", "REDIS_HOST=redis", None)]
 fn the_use_is_inferred(#[case] arguments: &str, #[case] variables: &str, #[case] expected: Option<Use>) {
     assert_eq!(usage(&(redis(arguments) + &application("web", "shop", variables))).kind(), expected);
+}
+
+#[rstest]
+#[case("shop-sidekiq", "", Use::Queue)]
+#[case("celery-worker", "", Use::Queue)]
+#[case("queue-worker", "", Use::Queue)]
+#[case("celery-worker", " BROKER_URL=amqp://rabbit", Use::Cache)]
+#[case("sqs-queue-worker", "", Use::Cache)]
+#[case("worker", "", Use::Cache)]
+#[case("jobs-portal", "", Use::Cache)]
+fn the_name_of_a_worker_outweighs_an_eviction_policy(#[case] name: &str, #[case] variables: &str, #[case] expected: Use) {
+    let worker = application(name, "shop", &format!("REDIS_HOST=redis{variables}"));
+    assert_eq!(usage(&(redis("--maxmemory-policy, allkeys-lru") + &worker)).kind(), Some(expected));
+}
+
+#[rstest]
+#[case("sidekiq", Some(Use::Queue))]
+#[case("queue-worker", None)]
+fn without_an_address_only_the_name_of_a_job_library_shows_a_queue(#[case] name: &str, #[case] expected: Option<Use>) {
+    assert_eq!(usage(&(redis("") + &application(name, "shop", "A=b"))).kind(), expected);
+}
+
+#[rstest]
+#[case::another_program("tool", "example.org/tool", Some(true))]
+#[case::the_same_program("tool", "example.org/web:2", Some(false))]
+#[case::a_worker("worker", "example.org/tool", Some(false))]
+#[case::a_database("db", "postgres:16", None)]
+fn a_shared_config_map_alone_makes_no_client(#[case] name: &str, #[case] image: &str, #[case] is_assumed: Option<bool>) {
+    let sharing =
+        |name: &str, image: &str| workload(name, "shop", &format!("image: '{image}', envFrom: [{{configMapRef: {{name: all}}}}]"));
+    let rest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: all, namespace: shop}, data: {REDIS_HOST: redis}}\n---\n\
+        {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p, namespace: shop}, \
+        spec: {podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}}";
+    let connections = usage(&(redis("") + &sharing(name, image) + &sharing("web", "example.org/web:1") + rest)).connections;
+    let blocked = connections.iter().find(|connection| connection.fault.is_some());
+    assert_eq!(blocked.map(|connection| connection.is_assumed), is_assumed);
+    let is_web_doubtful = connections.iter().any(|connection| connection.doubtful.contains("Deployment shop/web"));
+    assert_eq!(is_web_doubtful, image == "example.org/tool");
+}
+
+#[test]
+fn a_client_and_its_config_file_have_to_do_with_redis() {
+    let web = workload("web", "shop", "image: web, volumeMounts: [{name: c, mountPath: /c}]")
+        .replace("{containers", "{volumes: [{name: c, configMap: {name: web}}], containers");
+    let file = r#"{apiVersion: v1, kind: ConfigMap, metadata: {name: web, namespace: shop}, data: {a.yaml: "redis:\n  host: redis"}}"#;
+    let set = ManifestSet::parse(&(redis("") + &web + &application("blog", "shop", "A=b") + file), "all.yaml").expect("manifests");
+    let sentence = Applications::of_set(&set).unrelated(&set, &Roles::of(&set));
+    assert_eq!(sentence.as_deref(), Some("1 object has nothing to do with Redis and was left alone: 1 Deployment"));
 }
 
 #[rstest]

@@ -1,11 +1,16 @@
 //! Infers what a Redis is used for, from its clients, its name and its own settings.
 
-use super::{client::Client, configured::Configured, destination::Network, settings::Setting};
+use super::{
+    client::{Bundled, Client, Evidence},
+    configured::Configured,
+    destination::Network,
+    settings::Setting,
+};
 use crate::{
     base::products,
     manifest::{
         ObjectKey, Place, Source,
-        redis::{job_libraries, job_libraries::JobLibrary, roles::Redis},
+        redis::{job_libraries, roles::Redis},
         words,
     },
 };
@@ -21,6 +26,8 @@ const WORDS: [(Use, &[&str]); 3] = [
 /// Words in the name of a Redis that say nothing of its use.
 const NEUTRAL: [&str; 12] =
     ["master", "primary", "replica", "replicas", "slave", "node", "server", "service", "store", "db", "ha", "deployment"];
+/// Words in the name of a worker that takes its jobs from elsewhere.
+const OTHER_BROKERS: [&str; 8] = ["amqp", "kafka", "nats", "pubsub", "rabbit", "rabbitmq", "servicebus", "sqs"];
 /// Words in the names of settings that choose a backend.
 const CHOICES: [&str; 8] = ["driver", "store", "type", "backend", "connection", "adapter", "handler", "engine"];
 
@@ -58,7 +65,7 @@ pub(crate) enum Origin {
     Stated,
     Client,
     Settings,
-    /// A job library of which no setting shows that it uses this Redis.
+    /// A job library, or the name of a worker, of which no setting shows that it uses this Redis.
     Dependency,
     Name,
 }
@@ -96,6 +103,10 @@ impl fmt::Display for Purpose {
 fn named(words: &[String]) -> Option<Use> {
     let by_word = WORDS.iter().find(|(_, known)| words.iter().any(|word| known.contains(&word.as_str()))).map(|(kind, _)| *kind);
     by_word.or_else(|| job_libraries::named_by(words).map(|_| Use::Queue))
+}
+
+fn has_worker(words: &[String]) -> bool {
+    words.iter().any(|word| word == "worker" || word == "workers")
 }
 
 /// The last telling word decides: `page-cache` is a cache, and `jobs-portal-redis` is the Redis of a portal.
@@ -143,14 +154,14 @@ impl Client<'_> {
         })
     }
 
-    /// Whether nothing shows that this library keeps its jobs elsewhere.
-    fn may_queue_in_redis(&self, network: &Network<'_>, library: &JobLibrary) -> bool {
+    /// Whether nothing shows that its job library keeps the jobs elsewhere.
+    fn may_queue_in_redis(&self, network: &Network<'_>, needs_redis: bool) -> bool {
         let chooses_another = |setting: &Setting| {
             let is_last = setting.words.last().is_some_and(|last| CHOICES.contains(&last.as_str()));
             is_last && setting.has_word(&["queue"]) && choice(setting).is_some() && !chooses_redis(setting)
         };
         let has_other = || self.has_other_broker() || network.with_other_broker.contains(self.container.workload.object.namespace());
-        !self.settings.iter().any(chooses_another) && (library.needs_redis || !has_other())
+        !self.settings.iter().any(chooses_another) && (needs_redis || !has_other())
     }
 
     /// The queue of the worker that its command starts.
@@ -160,13 +171,55 @@ impl Client<'_> {
         let programs = arguments.filter(|word| !word.starts_with('-') && !word.contains('=') && !word.contains("://"));
         let library = job_libraries::named_by(&programs.flat_map(words).collect::<Vec<_>>())?;
         let place = self.container.workload.object.place_of(&items.first()?.0);
-        self.may_queue_in_redis(network, library).then(|| self.purpose(Use::Queue, origin, &format!("runs {}", library.name), &place))
+        self.may_queue_in_redis(network, library.needs_redis)
+            .then(|| self.purpose(Use::Queue, origin, &format!("runs {}", library.name), &place))
+    }
+
+    /// The words in the names of its workload and its container.
+    fn name(&self) -> Vec<String> {
+        words(&format!("{} {}", self.container.workload.object.written_name(), self.container.name()))
+    }
+
+    /// The queue of a worker such as `celery_worker` or `queue-worker`. A plain `worker` may take its work from anywhere.
+    fn of_name(&self, network: &Network<'_>) -> Option<Purpose> {
+        let (name, object) = (self.name(), self.container.workload.object);
+        let is_worker = match job_libraries::named_by(&name) {
+            _ if name.iter().any(|word| OTHER_BROKERS.contains(&word.as_str())) => false,
+            Some(library) => self.may_queue_in_redis(network, library.needs_redis),
+            None => has_worker(&name) && named(&name) == Some(Use::Queue) && self.may_queue_in_redis(network, false),
+        };
+        is_worker.then(|| self.purpose(Use::Queue, Origin::Dependency, "has the name of a worker", &object.place))
+    }
+
+    pub(super) fn evidence(&self, network: &Network<'_>) -> Evidence {
+        let object = self.container.workload.object;
+        let is_own = |setting: &Setting| !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting));
+        if !network.dependencies(object).is_empty() {
+            Evidence::Written
+        } else if self.settings.iter().any(is_own)
+            || object.job_library().is_some()
+            || has_worker(&self.name())
+            || self.of_name(network).is_some()
+        {
+            Evidence::Likely
+        } else {
+            Evidence::Nothing
+        }
+    }
+
+    /// `None` if the setting is written for this container.
+    pub(super) fn bundled(&self, network: &Network<'_>, setting: &Setting) -> Option<Bundled> {
+        setting.is_bundled().then(|| Bundled {
+            bundles: setting.bundles.clone(),
+            program: self.container.workload.object.dockerfile().map_or_else(|| self.container.image().repository, ToString::to_string),
+            evidence: self.evidence(network),
+        })
     }
 
     fn of_dependency_file(&self, network: &Network<'_>) -> Option<Purpose> {
         let (library, place) = self.container.workload.object.job_library()?;
         let what = format!("is built with {}", library.name);
-        self.may_queue_in_redis(network, library).then(|| self.purpose(Use::Queue, Origin::Dependency, &what, place))
+        self.may_queue_in_redis(network, library.needs_redis).then(|| self.purpose(Use::Queue, Origin::Dependency, &what, place))
     }
 
     /// What it uses one address for; empty if nothing shows it. `all` are all its addresses.
@@ -177,10 +230,11 @@ impl Client<'_> {
             return Vec::from_iter((!has_only_results).then(|| has(kind, configured.setting)));
         }
         let of_setting = |setting: &Setting| {
-            let library = job_libraries::named_by(&setting.words).filter(|library| self.may_queue_in_redis(network, library));
+            let library = job_libraries::named_by(&setting.words).filter(|library| self.may_queue_in_redis(network, library.needs_redis));
             Some(has(choice(setting).filter(|_| chooses_redis(setting)).or(library.map(|_| Use::Queue))?, setting))
         };
-        let mut uses: Vec<Purpose> = self.settings.iter().filter_map(of_setting).chain(self.of_command(network, Origin::Client)).collect();
+        let of_worker = self.of_command(network, Origin::Client).or_else(|| self.of_name(network));
+        let mut uses: Vec<Purpose> = self.settings.iter().filter_map(of_setting).chain(of_worker).collect();
         if uses.is_empty() {
             uses.extend(self.of_dependency_file(network));
         }
@@ -196,8 +250,15 @@ impl Client<'_> {
     pub(super) fn implied_queue(&self, network: &Network<'_>) -> Option<(ObjectKey, Purpose)> {
         let (object, of_command) = (self.container.workload.object, self.of_command(network, Origin::Dependency));
         match (&network.dependencies(object)[..], network.redis_in(object.namespace())) {
-            ([redis], _) => Some((redis.clone(), of_command.or_else(|| self.of_dependency_file(network))?)),
-            ([], [only]) => Some((only.server.id.workload.clone(), of_command?)),
+            ([redis], _) => {
+                Some((redis.clone(), of_command.or_else(|| self.of_name(network)).or_else(|| self.of_dependency_file(network))?))
+            }
+            // Only a job library points to Redis.
+            ([], [only]) => {
+                let has_library = |_: &Purpose| job_libraries::named_by(&self.name()).is_some();
+                let purpose = of_command.or_else(|| self.of_name(network).filter(has_library))?;
+                Some((only.server.id.workload.clone(), purpose))
+            }
             _ => None,
         }
     }

@@ -1,6 +1,6 @@
 //! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that they need.
 
-use super::{Applications, destination::Network, settings};
+use super::{Applications, FaultKind, client::Client, destination::Network, settings};
 use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to, render::compose::Dns};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,7 +111,8 @@ fn links(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, Links> {
         if parts.contains(&key) || own.is_empty() || key.kind == "CronJob" {
             return None;
         }
-        let connections: Vec<_> = own.iter().flat_map(|container| found.read(&network, container)).collect();
+        let mut connections: Vec<_> = own.iter().flat_map(|own| found.read(&network, &Client::of(set, own))).collect();
+        connections.retain(|connection| !connection.has_fault(FaultKind::SwitchedOff));
         let backends = backends(set, &dns, &workload);
         let internal = || connections.iter().filter(|connection| !connection.is_external);
         let mut redis: Keys = internal().flat_map(|connection| connection.redis.clone()).chain(found.hints.into_keys()).collect();

@@ -1,12 +1,15 @@
 //! The image has no version.
 
-use crate::rules::{Category, Facts, Rule, explanation::Explanation};
+use crate::{
+    manifest::ImageRef,
+    rules::{Category, Facts, Rule, explanation::Explanation},
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "floating-image-tag",
     category: Category::DataRisk,
     explanation: "With `latest` or `alpine`, each node runs what it pulled last. An older Redis cannot read the files of a newer one.",
-    fix: "Name a version, such as `redis:7.4`. Check first which one runs: `INFO server`.",
+    fix: "Name the version that runs now, which `INFO server` shows, in the tag of the same image.",
     check,
     example: Some(["container: {image: redis:latest}", "container: {image: redis:7.4}"]),
     ..Rule::UNKNOWN
@@ -22,5 +25,17 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         facts
             .warn_at("image", "a restart may bring another major version, whose files the old one cannot read: the image has no version")
             .hint_if(is_started_by_hand)
+            .fix(fix(image))
     })
+}
+
+/// Another image has other paths, users and variables, and an older version may not read the files.
+fn fix(image: &ImageRef) -> String {
+    let name = format!("{}/{}", image.registry, image.repository);
+    let name = name.trim_start_matches("docker.io/").trim_start_matches("library/");
+    if (ImageRef { tag: Some("7".into()), ..image.clone() }).withdrawn_to().is_some() {
+        return format!("Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has withdrawn all version tags.");
+    }
+    let variant = image.tag.as_deref().filter(|tag| *tag != "latest").map(|tag| format!("-{tag}")).unwrap_or_default();
+    format!("Name the version that runs now, as `{name}:VERSION{variant}`. `INFO server` shows it.")
 }

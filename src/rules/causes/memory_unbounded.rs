@@ -1,9 +1,10 @@
 //! Nothing limits the memory of Redis.
 
 use crate::{
-    manifest::applications::Use,
+    manifest::{Edit, applications::Use},
     rules::{Category, Facts, Rule, explanation::Explanation},
     survival::{Event, events::Fills, observation::Observation},
+    verdicts::finding::Finding,
 };
 
 pub(in crate::rules) const RULE: Rule = Rule {
@@ -15,6 +16,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
     inspect,
     check,
     example: Some(["container: {resources: {}}", "redis.conf: maxmemory 1gb"]),
+    sketch: Some(sketch),
     ..Rule::UNKNOWN
 };
 
@@ -30,6 +32,12 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let explanation = check(facts).filter(|_| facts.usage.kind() == Some(Use::Cache));
     Vec::from_iter(explanation.map(|explanation| explanation.fix("Set `maxmemory` and `maxmemory-policy allkeys-lru`.")))
+}
+
+/// The advice for a cache.
+fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    (facts.usage.kind() == Some(Use::Cache)).then_some(())?;
+    Some([facts.configure("maxmemory", "16mb")?, facts.configure("maxmemory-policy", "allkeys-lru")?].concat())
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -5,6 +5,7 @@ mod copy;
 pub(crate) mod guard;
 mod proposal;
 mod risk;
+mod trial;
 mod values;
 mod wanted;
 
@@ -14,12 +15,13 @@ use crate::{
         applications::{Applications, Usage},
         roles::{Monitor, Redis, Runs, Server, server_commands, with_arguments},
     },
-    rules::{Facts, Rule},
+    rules::{Facts, Repair, Rule},
     verdicts::finding::Finding,
 };
 pub(crate) use copy::{Shift, repaired};
 pub(super) use proposal::add_cautions;
 use serde_json::{Value, json};
+pub(crate) use trial::{Reader, new_findings, try_advice};
 pub(crate) use values::advise_values;
 
 /// The edits that may remove a finding: of a chart's values if it has some, or else of its lines. `None` if its rule knows none.
@@ -41,7 +43,11 @@ pub(crate) fn concerned<'r>(roles: &'r Roles, finding: &Finding) -> impl Iterato
 
 /// The edits that the finding's rule makes in these objects.
 pub(super) fn edits(set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
-    let (repair, set) = (Rule::with_id(&finding.id)?.repair?, &Index::of(set));
+    edits_of(Rule::with_id(&finding.id)?.repair?, set, usage, finding)
+}
+
+fn edits_of(repair: Repair, set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
+    let set = &Index::of(set);
     let roles = &Roles::of_index(set);
     concerned(roles, finding).find_map(|redis| repair(&Facts { set, roles, redis, usage }, finding).filter(|edits| !edits.is_empty()))
 }
@@ -170,6 +176,22 @@ impl Facts<'_> {
     pub(super) fn pod_name(&self, server: &Server, ordinal: u64) -> Option<String> {
         let object = self.set.get(&server.id.workload)?;
         Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
+    }
+
+    /// Makes a word the first argument of the server. Only for a sketch: a file may have variables where the objects have values.
+    pub(super) fn first_argument(&self, server: &Server, word: &str) -> Option<Edit> {
+        let container = self.container(server)?;
+        let words = |field: &str| container.items(field).map(|(_, word)| word.clone()).collect::<Vec<_>>();
+        let is_program = |word: &Value| word.as_str().is_some_and(|word| word.ends_with("-server") && !word.contains(' '));
+        let behind = ["command", "args"].into_iter().find_map(|field| Some((field, words(field).iter().position(is_program)? + 1)));
+        let (field, index) = match (behind, self.start_line(server)) {
+            (Some(behind), _) => behind,
+            (None, Some((_, place))) => return Some(Edit::replace(&place, "", "-server", format!("-server {word}"))),
+            (None, None) => words("command").is_empty().then_some(("args", 0))?,
+        };
+        let mut words = words(field);
+        words.insert(index, word.into());
+        Some(Edit::set(container.workload.object, &format!("{}/{field}", container.pointer), words))
     }
 
     /// Appends words to each command line of the server.

@@ -1,6 +1,6 @@
 //! The repair of a finding, applied to objects in memory. Advice takes its cautions and its values from it.
 
-use super::{edits, guard};
+use super::{edits_of, guard};
 use crate::{
     manifest::{Edit, Index, ManifestSet, Object, addressed, json::every_text},
     rules::{Facts, Rule, push_new},
@@ -16,28 +16,44 @@ pub(super) struct Proposal {
 impl Proposal {
     pub(super) fn of(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> Option<Self> {
         let set = addressed(set);
-        let edits = edits(&set, facts.usage, finding)?;
+        let rule = Rule::with_id(&finding.id)?;
+        let edits = edits_of(rule.repair.or(rule.sketch)?, &set, facts.usage, finding)?;
         Some(Self { after: set.edited(&edits)?, edits })
     }
 }
 
-/// Whether its rule has a repair and a report may show it. `--require` shows an observed hint.
+/// Its rule, if a report may show its advice. `--require` shows an observed hint.
+fn rule_if_shown(finding: &Finding) -> Option<&'static Rule> {
+    let is_shown = (!finding.is_hint || finding.basis == Basis::Observed) && finding.severity != Severity::Untested;
+    is_shown.then(|| Rule::with_id(&finding.id))?
+}
+
+/// Whether its advice is a repair that a report may show.
 pub(super) fn is_advised(finding: &Finding) -> bool {
-    let is_shown = !finding.is_hint || finding.basis == Basis::Observed;
-    is_shown && finding.severity != Severity::Untested && Rule::with_id(&finding.id).is_some_and(|rule| rule.repair.is_some())
+    rule_if_shown(finding).is_some_and(|rule| rule.repair.is_some())
+}
+
+/// The same for a sketch.
+pub(super) fn is_sketched(finding: &Finding) -> bool {
+    rule_if_shown(finding).is_some_and(|rule| rule.sketch.is_some())
 }
 
 /// Adds to the advice what the guard says of its repair.
 pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
-    if !is_advised(finding) {
+    // A sketch may invent a value, so it only tells which of the risks that its rule fears are real.
+    let is_feared = finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data) && is_sketched(finding);
+    if facts.usage.needs_no_advice || !is_feared && !is_advised(finding) {
         return;
     }
     let servers = [&facts.redis.server].into_iter().chain(facts.sentinels().into_iter().map(|sentinel| &sentinel.server));
-    let objects = with_references(facts.set, servers.filter_map(|server| facts.set.get(&server.id.workload)));
+    let workloads = servers.filter_map(|server| facts.set.get(&server.id.workload));
+    let claim = (!facts.redis.data.volume.outlives_the_pod()).then(|| facts.meant_claim(&facts.redis.server)).flatten();
+    let objects = with_references(facts.set, workloads.chain(claim));
     let set = ManifestSet { objects: objects.into_iter().cloned().collect(), remarks: Vec::new() };
     let judged = Proposal::of(&set, facts, finding).map(|proposal| guard::judge(&set, &proposal.after, &finding.subject));
     if let (Some(Ok(passed)), Some(fix)) = (judged, &mut finding.fix) {
-        fix.caution([passed.risks, passed.other_data].concat(), passed.preparations);
+        fix.safe_for_existing_data |= is_feared;
+        fix.caution(passed.cautions(), passed.preparations);
     }
 }
 
@@ -60,6 +76,9 @@ impl Fix {
         // A rule's own text may have a step already.
         let is_said =
             |step: &String| ["CONFIG SET appendonly yes", "--cascade=orphan"].iter().any(|it| step.contains(it) && self.text.contains(it));
-        risks.into_iter().chain(preparations).filter(|step| !is_said(step)).for_each(|step| push_new(&mut self.steps, step));
+        let risks: Vec<String> = risks.into_iter().filter(|step| !is_said(step)).collect();
+        // Steps replace the general caution.
+        let general = self.general_caution().filter(|_| risks.is_empty() && !preparations.is_empty()).map(str::to_owned);
+        risks.into_iter().chain(general).chain(preparations).for_each(|step| push_new(&mut self.steps, step));
     }
 }

@@ -1,6 +1,10 @@
 //! How a repair can harm data that a run does not have. Each function returns what to do before the rollout.
 
-use crate::manifest::{Difference, Index, Object, json::every_text, roles::Redis};
+use crate::manifest::{
+    Difference, Index, Object,
+    json::every_text,
+    roles::{Redis, Volume},
+};
 use serde_json::Value;
 
 /// The settings besides `appendonly` that decide which files Redis loads and whether it accepts them, with their defaults.
@@ -23,6 +27,17 @@ fn changes(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
     setting(old, name, default) != setting(new, name, default)
 }
 
+/// Whether no volume kept the files of Redis, and it gets none that exists already. Docker Compose keeps an anonymous volume.
+pub(super) fn has_no_old_files(set: &Index<'_>, old: &Redis, new: &Redis) -> bool {
+    let Some(workload) = set.get(&old.server.id.workload).filter(|workload| !workload.is_of_compose()) else { return false };
+    let is_new = match &new.data.volume {
+        Volume::Claim { object: Some(claim), .. } => set.get(claim).is_none(),
+        Volume::Template { .. } => workload.at("/spec/volumeClaimTemplates").is_none(),
+        other => !other.outlives_the_pod(),
+    };
+    is_new && !old.data.volume.outlives_the_pod()
+}
+
 pub(super) fn append_only(old: &Redis, new: &Redis) -> Option<String> {
     let step = if setting(new, "appendonly", "no") == ["no"] {
         "With appendonly off, Redis ignores an append-only file of an earlier version. Back the data up, and run `SAVE` before the rollout."
@@ -40,7 +55,11 @@ pub(super) fn other_data(sides: [(&Index<'_>, &Redis); 2]) -> Option<String> {
         let below = ["subPath", "subPathExpr"].map(|field| set.get(&server.id.workload)?.at(&format!("{}/{field}", data.mount)).cloned());
         (&data.dir, &data.volume, &data.mount_path, &data.below, below)
     });
+    // `dir /data` may only name the working directory.
+    let is_plain = |redis: &Redis| redis.unknown_dir.is_none() && setting(redis, "dir", "").len() == 1;
+    let has_same_dir = old.data.dir == new.data.dir && is_plain(old) && is_plain(new);
     let settings = LOADING.iter().filter(|(name, default)| changes(old, new, name, default)).map(|(name, _)| *name);
+    let settings = settings.filter(|name| *name != "dir" || !has_same_dir);
     let follows = new.replicates && !old.replicates || changes(old, new, "replicaof", "");
     let changed: Vec<&str> =
         settings.chain((before != after).then_some("the data directory")).chain(follows.then_some("replicaof")).collect();

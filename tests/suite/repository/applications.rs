@@ -56,6 +56,7 @@ fn the_weakest_fact_decides(#[case] web: &str, #[case] redis: &str, #[case] file
 #[case::url(URL, "redis --requirepass example", "error client-cannot-log-in")]
 #[case::user("environment: ['REDIS_URL=redis://ann:example@redis']", "redis --requirepass example", "warning client-cannot-log-in")]
 #[case::needless_password("environment: ['REDIS_URL=redis://:example@redis']", "redis", "warning client-cannot-log-in")]
+#[case::switched_off("environment: [REDIS_HOST=redis, USE_REDIS=false]", "redis", "warning client-switched-off")]
 #[case::database("environment: [REDIS_URL=redis://redis/16]", "redis", "error client-wrong-database")]
 #[case::guess_and_fact("environment: [REDIS_HOST=redis, REDIS_DB=16]", "redis --requirepass example", "error client-wrong-database")]
 #[ignore = "slow: waits for a Redis that never answers"]
@@ -63,6 +64,31 @@ fn the_weakest_fact_decides(#[case] web: &str, #[case] redis: &str, #[case] file
 fn check_and_verify_agree(#[case] web: &str, #[case] redis: &str, #[case] expected: &str) {
     let repository = project(web, &format!("{redis} --appendonly yes"), &[]);
     assert_eq!(["check", "verify --event container-killed"].map(|command| summary(&repository, command)), [expected; 2]);
+}
+
+/// The service `tool` has these fields, shares an env file with a client, and has no network in common with Redis.
+#[rstest]
+#[case::nothing_else("build: tools", "")]
+#[case::a_database("image: 'postgres:16', depends_on: [redis]", "")]
+#[case::the_same_image("image: example.org/web", "warning client-blocked")]
+#[case::a_worker("build: tools, command: celery worker", "warning client-blocked")]
+#[case::a_dependency("build: tools, depends_on: [redis]", "error client-blocked")]
+#[case::a_line_of_its_own("build: tools, environment: [REDIS_HOST=redis]", "error client-blocked")]
+fn a_shared_env_file_alone_makes_no_client(#[case] fields: &str, #[case] expected: &str) {
+    let compose = format!(
+        "services:\n  web: {{image: example.org/web, env_file: all.env}}\n  tool: {{{fields}, env_file: all.env, networks: [apart]}}\n  \
+         redis: {{image: 'redis:7', restart: always, command: --appendonly yes, volumes: ['data:/data']}}\n\
+         volumes: {{data: {{}}}}\nnetworks: {{apart: {{}}}}\n"
+    );
+    let repository = Repository::of(&[("compose.yaml", &compose), ("all.env", "REDIS_HOST=redis\n")]);
+    assert_eq!(summary(&repository, "check"), expected);
+}
+
+#[test]
+fn a_stand_in_does_not_make_another_secret_the_password() {
+    let sample = [("app.env.example", "REDIS_HOST=redis\nS3_SECRET_KEY=\n")];
+    let answer = project("env_file: app.env", "redis --requirepass $REDIS_PASSWORD", &sample).run("check");
+    answer.is(0, &["0 errors, 0 warnings", "its password was not tested: it may be in a Secret or env file that is missing"]);
 }
 
 /// `in_docker_compose_hosts_resolve_as_their_clients_say` runs the same file.

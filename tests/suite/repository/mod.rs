@@ -1,5 +1,6 @@
 //! The program in the root of a git repository: what it finds there, and what it says of it.
 
+mod advice;
 mod applications;
 mod cases;
 mod compose;

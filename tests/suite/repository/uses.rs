@@ -46,7 +46,7 @@ fn a_chosen_loss_is_reported_and_is_a_finding_only_on_request(#[values(DEVELOPME
 fn any_other_loss_of_unknown_use_is_a_hint_whose_cause_is_shown(#[case] compose: String) {
     Repository::of(&[("compose.yaml", &compose)])
         .run("verify --event container-killed")
-        .is(0, &["Writes are lost because appendonly is off", "1 hint (snapshot-only)"]);
+        .is(0, &["Writes are lost because appendonly is off", "Advice: Run", "1 hint (snapshot-only)"]);
 }
 
 #[test]

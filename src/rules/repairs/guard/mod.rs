@@ -30,6 +30,15 @@ pub(crate) struct Passed {
     pub(crate) other_data: Vec<String>,
     /// What to do once before its rollout.
     pub(crate) preparations: Vec<String>,
+    /// The steps about old files, where Redis starts on a volume that cannot have any.
+    needless: Vec<String>,
+}
+
+impl Passed {
+    /// The steps that advice prints.
+    pub(super) fn cautions(&self) -> Vec<String> {
+        self.risks.iter().chain(&self.other_data).filter(|step| !self.needless.contains(step)).cloned().collect()
+    }
 }
 
 /// One side of the change.
@@ -104,8 +113,12 @@ pub(crate) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
         passed.risks.extend(risk::lower_maxmemory(old.set, redis, twin).into_iter().chain(risk::eviction(redis, twin)));
         let workloads = old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload));
         let conversion = workloads.and_then(risk::stale_file);
-        passed.other_data.extend(risk::append_only(redis, twin).filter(|_| conversion.is_none()));
-        passed.other_data.extend(risk::other_data([(old.set, redis), (new.set, twin)]));
+        let of_files =
+            [risk::append_only(redis, twin).filter(|_| conversion.is_none()), risk::other_data([(old.set, redis), (new.set, twin)])];
+        if risk::has_no_old_files(old.set, redis, twin) {
+            passed.needless.extend(of_files.iter().chain([&conversion]).flatten().cloned());
+        }
+        passed.other_data.extend(of_files.into_iter().flatten());
         passed.other_data.extend(workloads.and_then(risk::claim_templates));
         passed.risks.extend(conversion);
         passed.preparations.extend(workloads.and_then(strategy_patch));
@@ -252,7 +265,8 @@ fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {
     let namespace = if old.namespace() == "default" { String::new() } else { format!(" --namespace {}", old.namespace()) };
     (!recreates(old) && recreates(new)).then(|| {
         format!(
-            "Server-side apply, as in Flux, refuses `Recreate` while the live Deployment has its default `rollingUpdate`. Run once: \
+            "The Deployment needs the strategy `Recreate`. Server-side apply, as in Flux, refuses that while the live one has its default \
+            `rollingUpdate`. Run once: \
             kubectl patch deployment {}{namespace} --type json -p {patch}",
             old.name()
         )

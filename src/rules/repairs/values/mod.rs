@@ -203,7 +203,7 @@ impl Search<'_> {
     }
 
     fn proven(&self, Found { changes, after, passed }: Found) -> Proven {
-        let (mut risks, mut preparations, key) = ([passed.risks, passed.other_data].concat(), passed.preparations, &self.values.key);
+        let (mut risks, mut preparations, key) = (passed.cautions(), passed.preparations, &self.values.key);
         let appends = |side: &Rendering| side.redis(key).is_some_and(|redis| redis.server.config.is_on("appendonly", false));
         if let Some(redis) = self.before.redis(key).filter(|_| !self.wanted.has_claim()) {
             let saves = !redis.server.config.saves().is_empty() && self.finding.id != grace_period_too_short::RULE.id;
