@@ -10,6 +10,7 @@ mod repaired;
 mod same;
 mod scan;
 mod survey;
+mod unused_values;
 mod walk;
 
 use self::{candidate::Role, scan::Scan};
@@ -54,6 +55,8 @@ pub(crate) struct Inventory {
     pub(crate) remarks: Vec<String>,
     /// For each path without a Redis, what was looked at.
     pub(crate) without_redis: Vec<String>,
+    /// The sets that were read and have no Redis. Plain files are among them only if the path has no deployment for Kubernetes.
+    pub(crate) others: Vec<ManifestSet>,
 }
 
 impl Inventory {
@@ -96,7 +99,17 @@ impl Inventory {
             .map(|one| format!("{} mentions a Redis and renders none; if values turn it on, add --values FILE", one.name))
             .collect();
         // The files of `--with` may have the Redis.
-        found.retain(|one| one.concerns_redis() || is_named && !options.charts.with.is_empty());
+        let others = found.extract_if(.., |one| !one.concerns_redis() && (!is_named || options.charts.with.is_empty()));
+        self.others.extend(others.filter_map(|one| Some(one.loaded.ok()?.0)));
+        if found.iter().all(|one| one.candidate.kind == Kind::Compose) {
+            let objects = std::mem::take(&mut scan.parsed).into_values().flat_map(|set| set.objects).collect();
+            let mut set = ManifestSet { objects, remarks: Vec::new() };
+            set.settle();
+            self.others.push(set);
+        }
+        let charts = found.iter().filter(|one| one.candidate.kind == Kind::Chart && options.charts.values.is_empty());
+        let charts: Vec<PathBuf> = charts.filter_map(|one| one.candidate.bare_chart(options)).collect();
+        scan.remarks.extend(unused_values::remark(&charts, &scan.values));
         let is_sole = found.len() == 1;
         for deployment in found.iter_mut().filter(|_| !is_named) {
             deployment.call_untested_if(|error| !is_sole || is_of_this_machine(error));
@@ -177,7 +190,8 @@ fn without_bare_charts(mut found: Vec<Deployment>) -> Vec<Deployment> {
     let with_values = found.iter().filter_map(|one| one.candidate.chart_of_values());
     let with_values: BTreeSet<PathBuf> = with_values.collect();
     // A chart may need the values of its environments.
-    found.retain(|one| one.loaded.is_ok() || !with_values.contains(&one.candidate.folder()));
+    let is_whole = |one: &Deployment| one.loaded.as_ref().is_ok_and(|(_, releases)| releases.stand_ins.is_empty());
+    found.retain(|one| is_whole(one) || !with_values.contains(&one.candidate.folder()));
     found
 }
 

@@ -7,6 +7,7 @@ use super::{
     plain::{self, File},
     projects,
     rendered::Rendered,
+    unused_values,
     walk::{Walk, walk},
 };
 use crate::manifest::{
@@ -36,6 +37,8 @@ pub(super) struct Scan {
     pub(super) skipped: Vec<String>,
     /// What else was passed over, and why.
     pub(super) remarks: Vec<String>,
+    /// The files that seem to hold values, and that no release, kustomization or chart reads.
+    pub(super) values: Vec<PathBuf>,
     /// The user named the one candidate, so its errors are theirs to see.
     pub(super) is_named: bool,
     /// How many files, kustomizations, charts and Compose files there are.
@@ -65,7 +68,12 @@ impl Scan {
     /// With `is_whole`, the folder itself is a candidate if all its objects can be applied together.
     pub(super) fn of(top: &Path, is_whole: bool, options: &LoadOptions) -> Result<Self, ManifestError> {
         if is_one_deployment(top) {
-            return Ok(Self::of_one(Candidate::named(top, options)));
+            let mut scan = Self::of_one(Candidate::named(top, options));
+            if top.join("Chart.yaml").is_file() {
+                let tree = walk(top, false)?.tree;
+                scan.values = unused_values::among(&tree.files, &Rendered::of(top, &tree, &options.trust), &BTreeSet::new());
+            }
+            return Ok(scan);
         }
         let Walk { tree, ignored, closed } = walk(top, !is_whole || top.join(".git").exists())?;
         let rendered = Rendered::of(top, &tree, &options.trust);
@@ -110,6 +118,7 @@ impl Scan {
         plain.sort_by(|one, other| one.path.cmp(&other.path));
         let mut scan =
             Self { counts: [tree.files.len(), tree.kustomizations.len(), rendered.charts.len(), projects.len()], ..Self::default() };
+        scan.values = unused_values::among(&tree.files, &rendered, &values);
         let patches = plain.extract_if(.., |file| file.is_patch() && file.has_redis()).map(|file| files::normal(&file.path));
         scan.remarks.extend(
             patches.map(|file| format!("skipped {}: without a selector it is a patch, and no kustomization lists it", file.display())),

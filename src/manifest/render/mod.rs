@@ -4,6 +4,7 @@ pub(super) mod build_repair;
 pub(crate) mod compose;
 pub(super) mod helm;
 pub(super) mod hosts;
+mod ignore;
 pub(crate) mod inputs;
 pub(super) mod kustomization;
 pub(super) mod kustomize;

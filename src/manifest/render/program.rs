@@ -84,6 +84,17 @@ fn words_of(errors: &str) -> String {
     {
         return rest.lines().map(str::trim).take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
     }
+    // A chart's own message and the list of a schema's errors have several lines.
+    if let Some((_, rest)) = errors.split_once("Error: ")
+        && ["execution error", "values don't meet"].iter().any(|start| rest.starts_with(start))
+    {
+        return rest
+            .lines()
+            .take_while(|line| !line.starts_with("Use --debug"))
+            .flat_map(str::split_whitespace)
+            .collect::<Vec<_>>()
+            .join(" ");
+    }
     let bare = line.strip_prefix("error:").or_else(|| line.strip_prefix("Error:")).unwrap_or(errors).trim();
     if bare.is_empty() { "it failed without a word".to_owned() } else { bare.to_owned() }
 }
@@ -101,6 +112,7 @@ mod tests {
         assert_eq!(words_of("something\nelse"), "something\nelse");
         assert_eq!(words_of("E1222 09:40:01.1 7 run.go:72] \"command failed\" err=<\n\tone\n\ttwo\n >\n"), "one\ntwo");
         assert_eq!(words_of("Error: a:4\n  executing a:\n    nil pointer\n\nUse --debug"), "a:4 executing a: nil pointer");
+        assert_eq!(words_of("Error: execution error at (a:4:1): \n\n set a\n\nUse --debug"), "execution error at (a:4:1): set a");
         assert_eq!(words_of(""), "it failed without a word");
     }
 }

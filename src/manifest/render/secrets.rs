@@ -10,6 +10,9 @@ use crate::{
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};
 
+/// The value of every unset password. They are all equal, so that replicas and clients can log in.
+pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
+
 impl ManifestSet {
     /// Makes the passwords of the set known to a redactor. Those of `--values` come from `ChartOptions::teach_secrets`.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {

@@ -1,6 +1,6 @@
 //! What can be asked of a whole set.
 
-use super::helm;
+use super::{helm, ignore::LEFT_OUT, release::MARKER};
 use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place, object::yaml};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
@@ -67,6 +67,11 @@ impl ManifestSet {
             }
         }
         Ok(text)
+    }
+
+    /// Whether a stand-in of rendering may be why no object has this name.
+    pub(crate) fn lacks_by_stand_in(&self, name: &str) -> bool {
+        name.contains(MARKER) || self.remarks.iter().any(|(_, words)| words.ends_with(LEFT_OUT))
     }
 
     pub(in crate::manifest) fn append(&mut self, mut other: Self) {

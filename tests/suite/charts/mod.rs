@@ -2,6 +2,7 @@
 
 mod gate;
 mod server;
+mod stand_ins;
 mod values;
 mod verify;
 

@@ -118,6 +118,46 @@ fn what_cannot_be_applied_is_untested(#[case] fields: &str, #[case] source: &str
     repository.run("check").is(4, &["] not tested", words]);
 }
 
+#[rstest]
+#[case::without_options("", "default/jobs")]
+#[case::with_options_for_helm("helm: {releaseName: a}", "default/of-chart")]
+fn argo_prefers_a_kustomization_to_a_chart(#[case] fields: &str, #[case] words: &str) {
+    let repository = with_kustomization(&argo("apps", fields));
+    let template = REDIS.replacen("jobs", "of-chart", 1);
+    repository.write(&[("apps/Chart.yaml", "apiVersion: v2\nname: a\nversion: 1.0.0\n"), ("apps/templates/a.yaml", &template)]);
+    repository.run("check cluster").is(0, &[words, ": 1 Redis"]);
+}
+
+#[test]
+fn flux_fills_in_defaults_without_a_variable_if_it_is_told_to() {
+    let repository = with_kustomization(&flux("apps", "postBuild: {substituteStrategy: Always}"));
+    repository.write(&[("apps/jobs.yaml", &REDIS.replace("{name: jobs}", "{name: '${NAME:=mail}'}"))]);
+    repository.run("check").is(0, &["default/mail", ": 1 Redis"]);
+}
+
+#[rstest]
+#[case::plain("12", "", "a-int64-12")]
+#[case::quoted("\"12\"", "", "a-string-12")]
+#[case::literal("{1,2}", ", literal: true", "a-string-12")]
+fn flux_reads_a_value_for_a_target_path_as_a_text_if_it_is_quoted(#[case] value: &str, #[case] fields: &str, #[case] name: &str) {
+    let from = format!("valuesFrom: [{{kind: ConfigMap, name: settings, valuesKey: a, targetPath: a{fields}}}]");
+    let template = REDIS.replacen("jobs", "a-{{ typeOf .Values.a }}-{{ regexReplaceAll `[{,}]` (print .Values.a) `` }} ", 1);
+    let root = [release(&from), settings(&format!("a: '{value}'"))].join("---\n");
+    let repository = Repository::of(&[("cluster/root.yaml", &root), ("chart/templates/jobs.yaml", &template)]);
+    repository.write(&[("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n")]);
+    repository.run("check").is(0, &[name]);
+}
+
+#[test]
+fn a_folder_that_names_no_redis_supplies_its_namespace() {
+    let repository = with_kustomization(&[flux("apps", "targetNamespace: shop"), flux("more", "")].join("---\n"));
+    let namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n";
+    repository.write(&[("more/a.yaml", namespace), ("more/kustomization.yaml", "resources: [a.yaml]")]);
+    let answer = repository.run("verify . --event container-killed -v");
+    answer.passes();
+    assert!(!answer.output.to_lowercase().contains("namespace shop is in no file"), "{}", answer.output);
+}
+
 #[test]
 fn an_unknown_variable_that_decides_nothing_is_no_obstacle() {
     let repository = with_kustomization(&flux("apps", FROM));

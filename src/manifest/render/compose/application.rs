@@ -3,7 +3,7 @@
 use super::Project;
 use crate::manifest::{
     Object, Place,
-    object::json::{list, text},
+    object::json::{list, map, text},
     redis::{job_libraries, job_libraries::JobLibrary},
 };
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,11 @@ use serde_json::Value;
 const BUILD: &str = "/build";
 /// The same for an `env_file` that does not exist.
 const MISSING_ENV_FILE: &str = "/env_file";
+/// Below this key are its env files, and below the next the variables that only they give it.
+const OWN_ENV_FILES: &str = "/own-env-files";
+const FROM_ENV_FILE: &str = "/from-env-file";
+/// The key of the Dockerfile that it is built with.
+const DOCKERFILE: &str = "/dockerfile";
 /// Below this key are the variables whose values lack an unset one.
 const INCOMPLETE: &str = "/incomplete";
 /// Below this key is its restart policy. A Deployment always restarts.
@@ -51,6 +56,15 @@ impl Project {
         if list(service, "/env_file").iter().any(|entry| !self.path(text(entry, "/path")).exists()) {
             deployment.places.insert(MISSING_ENV_FILE.into(), self.place(name, "env_file", ""));
         }
+        for (index, entry) in list(service, "/env_file").iter().enumerate() {
+            deployment.places.insert(format!("{OWN_ENV_FILES}/{index}"), Place::of_file(self.path(text(entry, "/path"))));
+        }
+        let no_entry = self.place(name, "environment", "");
+        for variable in map(service, "/environment").keys().filter(|_| service["env_file"].is_array()) {
+            if self.place(name, "environment", variable) == no_entry {
+                deployment.places.insert(format!("{FROM_ENV_FILE}/{variable}"), no_entry.clone());
+            }
+        }
         for variable in self.incomplete.get(name).into_iter().flatten() {
             deployment.places.insert(format!("{INCOMPLETE}/{variable}"), self.place(name, "environment", variable));
         }
@@ -59,6 +73,7 @@ impl Project {
         }
         deployment.places.insert(BUILD.into(), self.place(name, "build", ""));
         let context = self.path(text(service, "/build/context"));
+        deployment.places.insert(DOCKERFILE.into(), Place::of_file(context.join(text(service, "/build/dockerfile"))));
         // In a repository of several applications, each has its files beside its Dockerfile.
         let beside = text(service, "/build/dockerfile").rsplit_once('/').map(|(folder, _)| context.join(folder));
         if let Some((library, place)) =
@@ -83,6 +98,17 @@ impl Object {
 
     pub(in crate::manifest) fn lacks_part_of(&self, variable: &str) -> bool {
         self.places.contains_key(&format!("{INCOMPLETE}/{variable}"))
+    }
+
+    /// Its env files, if the variable is from one of them.
+    pub(in crate::manifest) fn env_files_of(&self, variable: &str) -> Vec<String> {
+        let files = (0..).map_while(|index: usize| self.places.get(&format!("{OWN_ENV_FILES}/{index}")));
+        let is_from_file = self.is_of_compose() && self.places.contains_key(&format!("{FROM_ENV_FILE}/{variable}"));
+        if is_from_file { files.map(ToString::to_string).collect() } else { Vec::new() }
+    }
+
+    pub(in crate::manifest) fn dockerfile(&self) -> Option<&Place> {
+        self.places.get(DOCKERFILE)
     }
 
     pub(in crate::manifest) fn is_built(&self) -> bool {

@@ -47,6 +47,8 @@ pub(crate) enum Development {
     Debugged,
     /// The project builds an application and restarts nothing, and Redis is published and not set up to keep data.
     Likely,
+    /// The name of its overlay or values file. Such a cluster is still shared, so only its data does not matter.
+    Overlay,
 }
 
 impl Development {
@@ -54,7 +56,7 @@ impl Development {
     pub(crate) fn outweighs(self, is_stated: bool, is_written: bool) -> bool {
         match self {
             Self::Named => true,
-            Self::Debugged => !is_stated,
+            Self::Debugged | Self::Overlay => !is_stated,
             Self::Likely => !is_written,
         }
     }
@@ -95,6 +97,14 @@ pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value) {
         let place = object.place.clone();
         object.places.extend(marks.into_iter().filter(|(_, holds)| *holds).map(|(key, _)| (key.to_owned(), place.clone())));
     }
+}
+
+/// Whether the folder or values file of an overlay is named for development.
+pub(crate) fn is_for_development(path: &Path) -> bool {
+    let path = within_repository(path);
+    // The name of a folder is judged more strictly than that of a file.
+    let file = if path.extension().is_some() { path } else { path.join("_") };
+    !has_word(&file.to_string_lossy(), &PRODUCTION) && is_named_for_development(&file)
 }
 
 /// Whether its command reloads changed code, or lets every client send `DEBUG` to Redis.

@@ -1,9 +1,8 @@
 //! Finds the variables of a project and of its services. A missing env file gets a stand-in.
 
 use super::{
-    Remarks,
+    Remarks, STAND_IN_PASSWORD,
     env_file::{self, Format},
-    unset::STAND_IN_PASSWORD,
     variables::{Variables, interpolate},
 };
 use crate::{

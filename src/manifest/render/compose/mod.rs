@@ -34,6 +34,7 @@ use self::{
     unset::Usage,
     written::{File, Written},
 };
+pub(crate) use super::secrets::STAND_IN_PASSWORD;
 use crate::{
     base::{products, trust::Trust},
     manifest::{
@@ -51,7 +52,7 @@ use crate::{
     },
 };
 pub(crate) use application::{Restart, UNBUILT_IMAGE};
-pub(crate) use development::Development;
+pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
 pub(in crate::manifest) use dns::{Dns, Lookup};
 pub(crate) use misplaced::MISPLACED_VOLUME;
@@ -68,7 +69,6 @@ use std::{
     path::{Path, PathBuf},
 };
 pub(crate) use storage::{CONTAINER_LAYER, keep_anonymous_volumes, with_image_volumes};
-pub(crate) use unset::STAND_IN_PASSWORD;
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 
@@ -245,13 +245,14 @@ impl Project {
 
     fn add_services(&self, set: &mut ManifestSet, untested: &mut Vec<Untested>) {
         let services = map(&self.model, "/services");
-        let has_redis = services.iter().any(|(name, service)| is_redis_service(name, service));
+        let is_client = |service: &Value| products::mentions_redis(&service["environment"].to_string());
+        let concerns_redis = services.iter().any(|(name, service)| is_redis_service(name, service) || is_client(service));
         let mut taken = services.keys().cloned().collect();
         for (name, service) in services {
             let mut service = Cow::Borrowed(service);
             if text(&service, "/image").is_empty() || self.hides_redis(&service) {
                 let reason = self.leave_out(name, &service, set);
-                if reason.is_some() || !has_redis {
+                if reason.is_some() || !concerns_redis {
                     untested.extend(reason);
                     continue;
                 }

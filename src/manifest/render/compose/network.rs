@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 const SHARED_LOOPBACK: &str = "/network_mode";
 /// The same for a service that another one waits for with `condition: service_healthy`.
 const AWAITED: &str = "/depends_on";
+const ON_HOST: &str = "/on-host";
+const OTHER_SIGNAL: &str = "/other-stop-signal";
 /// Container names with a higher number are not looked for.
 const MOST_CONTAINERS: u64 = 1000;
 
@@ -124,6 +126,10 @@ impl Project {
                 marks.entry(other).or_default().push((AWAITED.to_owned(), self.place(name, "depends_on", other)));
             }
             let mode = text(service, "/network_mode");
+            let has_other_signal = !["", "SIGTERM", "TERM", "SIGINT", "INT"].contains(&text(service, "/stop_signal"));
+            for (key, field, holds) in [(ON_HOST, "network_mode", mode == HOST_MODE), (OTHER_SIGNAL, "stop_signal", has_other_signal)] {
+                marks.entry(name).or_default().extend(holds.then(|| (key.to_owned(), self.place(name, field, ""))));
+            }
             for sharing in
                 mode.strip_prefix("service:").into_iter().chain((mode == HOST_MODE || mode.contains(':')).then_some(name.as_str()))
             {
@@ -147,6 +153,16 @@ fn with_aliases<'s>(service: &'s Value, hosts: &'s [String]) -> impl Iterator<It
 }
 
 impl Object {
+    /// Whether a Compose service has `network_mode: host`.
+    pub(crate) fn is_on_host(&self) -> bool {
+        self.places.contains_key(ON_HOST)
+    }
+
+    /// Whether a Compose service is stopped by a signal at which Redis does not save.
+    pub(crate) fn has_other_stop_signal(&self) -> bool {
+        self.places.contains_key(OTHER_SIGNAL)
+    }
+
     /// Whether other containers or the host reach a Compose service at `127.0.0.1`.
     pub(crate) fn shares_loopback(&self) -> bool {
         self.places.contains_key(SHARED_LOOPBACK)

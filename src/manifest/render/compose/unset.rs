@@ -14,13 +14,11 @@ use crate::{
             pointer,
         },
         redis::concern::{is_password, is_redis_service},
+        render::secrets::STAND_IN_PASSWORD,
     },
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
-
-/// The value of every unset password. They are all equal, so that replicas and clients can log in.
-pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
 
 /// Redis' own defaults for options on which no event depends.
 const HARMLESS_OPTIONS: [(&str, &str); 9] = [

@@ -1,6 +1,6 @@
 //! Copies the files of a build that kustomize cannot take from the user's folder as they are.
 
-use super::{Build, RENDERED_CHARTS};
+use super::{Build, RENDERED_CHARTS, secrets};
 use crate::{
     base::trust::Trust,
     manifest::{
@@ -29,7 +29,9 @@ pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap
     for kustomization in &all {
         named_files(kustomization, &build.trust)?.iter().try_for_each(|file| copy.write(file, fs::read(file)?))?;
     }
-    for Kustomization { folder, mut object } in all {
+    for mut kustomization in all {
+        secrets::take_out(&mut kustomization);
+        let Kustomization { folder, mut object } = kustomization;
         if build.is_unrestricted {
             copy.take_in(&mut object.json, &folder, &build.trust)?;
         }

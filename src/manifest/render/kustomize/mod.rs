@@ -1,10 +1,12 @@
 //! Lets kustomize render a kustomization, and keeps its words when it refuses; it interprets nothing.
 
 mod copy;
+pub(super) mod secrets;
 
 use super::{
     hosts,
     hosts::Failure,
+    ignore::is_left_out,
     kustomization::Kustomization,
     origin::{Naming, Origins},
     program,
@@ -15,7 +17,7 @@ use crate::{
     base::trust::Trust,
     manifest::{
         ManifestError, ManifestSet, Place,
-        object::{files, git, json::list},
+        object::{files, guard::real, json::list},
     },
 };
 use serde_json::json;
@@ -37,12 +39,14 @@ pub(in crate::manifest) struct Build {
     pub(in crate::manifest) edited: Option<Kustomization>,
     /// As with Flux, a kustomization may read files outside its folder.
     pub(in crate::manifest) is_unrestricted: bool,
+    /// Files of secrets are missing, and it is built without them.
+    pub(in crate::manifest) lacks_secrets: bool,
     pub(in crate::manifest) trust: Trust,
 }
 
 impl Build {
     pub(in crate::manifest) fn of(folder: &Path, trust: &Trust) -> Self {
-        Self { folder: folder.to_owned(), edited: None, is_unrestricted: false, trust: trust.clone() }
+        Self { folder: folder.to_owned(), edited: None, is_unrestricted: false, lacks_secrets: false, trust: trust.clone() }
     }
 
     pub(in crate::manifest) fn kustomizations(&self) -> Result<Vec<Kustomization>, ManifestError> {
@@ -74,6 +78,7 @@ impl Build {
         for (place, _) in &mut set.remarks {
             *place = Place::of_file(&*place.file);
         }
+        set.objects.retain(|object| !self.lacks_secrets || !secrets::is_incomplete(object));
         for object in &mut set.objects {
             origins.place(object);
         }
@@ -92,7 +97,8 @@ pub(in crate::manifest) async fn render(
     let unreadable = |cause| ManifestError::Unreadable { path: folder.to_owned(), cause };
     let target = folder.canonicalize().map_err(unreadable)?;
     let wrapper = Wrapper::around(&target).map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
-    let needs_copy = !charts.is_empty() || build.edited.is_some() || build.is_unrestricted && all.iter().any(copy::reads_outside);
+    let needs_copy =
+        !charts.is_empty() || build.lacks_secrets || build.edited.is_some() || build.is_unrestricted && all.iter().any(copy::reads_outside);
     let copy = needs_copy.then(|| copy::write(&wrapper.folder.join("copy"), &target, build, charts)).transpose();
     let copy = copy.map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
     match (program.build(copy.as_ref().unwrap_or(&wrapper.folder), &all, &build.trust).await?, copy) {
@@ -117,18 +123,26 @@ pub(in crate::manifest) async fn render(
 fn refusal(folder: &Path, words: &str) -> ManifestError {
     let path = files::kustomization_in(folder).unwrap_or_else(|| folder.to_owned());
     let has = |signs: &[&str]| signs.iter().any(|sign| words.contains(sign));
-    let missing = words.rsplit_once("evalsymlink failure on '").and_then(|(_, rest)| rest.split('\'').next());
-    let redacted = Quoted::by_kustomize(folder).redacted(words);
-    let remedy = match () {
-        () if has(&["git fetch", "git cmd", "'git' program", "Get \"http", "HTTP Error", program::TIMED_OUT]) => {
+    let missing = words.rsplit_once("evalsymlink failure on '").and_then(|(_, rest)| rest.split('\'').next()).map(Path::new);
+    let missing = missing.filter(|file| file.is_absolute() && !file.exists());
+    let (quoted, place) = (Quoted::by_kustomize(folder), Place::of_file(files::normal(&path)));
+    let remedy = match missing {
+        _ if has(&["git fetch", "git cmd", "'git' program", "Get \"http", "HTTP Error", program::TIMED_OUT]) => {
             "check the network and your login"
         }
-        () if has(&["external plugin", "plugin root", "security;"]) => "build it with your own options and test the output",
-        () if missing.is_some_and(|file| git::ignores(folder, Path::new(file))) => "git ignores that file, so create it first",
-        () => return ManifestError::Kustomize { path, words: redacted },
+        _ if has(&["external plugin", "plugin root", "security;"]) => "build it with your own options and test the output",
+        // A patch that is no YAML is taken for the name of a file.
+        Some(file) if !file.to_string_lossy().contains(['\n', ':']) => {
+            let lacks = quoted.redacted(&format!("it needs {}: no such file or directory", files::relative(&real(folder), file).display()));
+            return if is_left_out(folder, file) {
+                ManifestError::Release { place, words: format!("{lacks}; git ignores that file, so create it first") }
+            } else {
+                ManifestError::Kustomize { path, words: format!("{lacks}; create it, or correct the entry that names it") }
+            };
+        }
+        _ => return ManifestError::Kustomize { path, words: quoted.redacted(words) },
     };
-    let words = format!("kustomize cannot build it here: {redacted}; {remedy}");
-    ManifestError::Release { place: Place::of_file(files::normal(&path)), words }
+    ManifestError::Release { place, words: format!("kustomize cannot build it here: {}; {remedy}", quoted.redacted(words)) }
 }
 
 struct Program {

@@ -215,7 +215,10 @@ impl Loader {
         let may_have_one = |text: &str| {
             let has_kind = |kind: &str| text.contains(kind) || text.contains("Generator:");
             text.contains("NetworkPolicy")
-                || needed.iter().flatten().any(|(kind, name)| has_kind(kind) && (text.contains(name) || text.contains("${")))
+                || needed.iter().flatten().any(|(kind, name)| match kind.as_str() {
+                    "Namespace" => text.contains("kind: Namespace") && text.contains(name),
+                    kind => has_kind(kind) && (text.contains(name) || text.contains("${")),
+                })
         };
         let mut unneeded = Vec::new();
         while let Some(folder) = self.releases.skipped.pop().filter(|_| needed.is_some()) {
@@ -249,7 +252,7 @@ fn outermost<'d>(open: &mut Vec<&'d Declared>) -> Option<Vec<(&'d Declared, &'d 
     wave.into_iter().map(|declared| Some((declared, declared.folder()?))).collect()
 }
 
-/// The kind and name of each ConfigMap, Secret and claim that Redis needs; `None` without a Redis.
+/// The kind and name of each ConfigMap, Secret and claim that Redis needs, and of its namespaces that the set lacks; `None` without a Redis.
 fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<(String, String)>> {
     let objects = set.objects.iter().map(|object| Object::made(object.json.clone(), object.place.clone())).collect();
     let mut settled = ManifestSet { objects, remarks: Vec::new() };
@@ -257,6 +260,9 @@ fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<(String, String)>> {
     let index = Index::of(&settled);
     let roles = Roles::of_index(&index);
     roles.servers().next()?;
+    let namespaces = roles.servers().map(|server| server.id.workload.namespace.clone());
+    let namespaces = namespaces.filter(|name| name != "default" && index.named("Namespace", "", name).is_none());
     let keys = index.relevant(&roles).map(Object::key).chain(index.missing(&roles)).map(|key| (key.kind, key.name));
-    Some(keys.filter(|(kind, _)| ["ConfigMap", "Secret", "PersistentVolumeClaim"].contains(&kind.as_str())).collect())
+    let keys = keys.filter(|(kind, _)| ["ConfigMap", "Secret", "PersistentVolumeClaim"].contains(&kind.as_str()));
+    Some(keys.chain(namespaces.map(|name| ("Namespace".to_owned(), name))).collect())
 }

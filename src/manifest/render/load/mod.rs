@@ -3,10 +3,10 @@
 mod declared;
 
 use super::{
-    compose, helm,
+    compose, helm, ignore,
     kustomization::Kustomization,
     kustomize,
-    kustomize::Build,
+    kustomize::{Build, secrets},
     listing,
     plan::{Plan, plan},
     release::{Declared, Folder, Release, Tool, chart_of_values, helmfiles_in, is_helmfile, of_kustomization},
@@ -230,20 +230,23 @@ impl Loader {
         Ok(set)
     }
 
-    async fn kustomize(&mut self, given: &Path, build: Build) -> Result<ManifestSet, ManifestError> {
+    async fn kustomize(&mut self, given: &Path, mut build: Build) -> Result<ManifestSet, ManifestError> {
         let (mut charts, mut remarks, mut failed) = (BTreeMap::new(), Vec::new(), None);
         let folder = &build.folder;
         Kustomization::check_references(folder, build.edited.as_ref(), &build.trust)?;
         if let Some(set) = listing::read(&build) {
             return Ok(set);
         }
-        for kustomization in build.kustomizations()?.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some()) {
-            let (declared, known) = (of_kustomization(kustomization, &build.trust), self.releases.untested.len());
+        let all = build.kustomizations()?;
+        let lacking: Vec<_> = all.iter().flat_map(secrets::lacking).collect();
+        build.lacks_secrets = !lacking.is_empty();
+        for kustomization in all.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some()) {
+            let declared = of_kustomization(kustomization, &build.trust);
+            let (untested, left_out) = (self.releases.untested.len(), self.releases.left_out.len());
             let mut set = ManifestSet::default();
             self.releases.install_declared(&declared.iter().collect::<Vec<_>>(), &[], &mut set, &self.options).await;
-            let untested = self.releases.untested.get(known).map(|untested| (untested.place.clone(), untested.reason.clone()));
-            let left_out = set.remarks.iter().find(|(place, _)| place.file == kustomization.object.place.file).cloned();
-            failed = failed.or(untested).or(left_out);
+            let first = self.releases.untested.get(untested).or(self.releases.left_out.get(left_out));
+            failed = failed.or(first.map(|first| (first.place.clone(), first.reason.clone())));
             remarks.append(&mut set.remarks);
             let whole = Path::new(".").join(&kustomization.folder).canonicalize();
             charts.insert(whole.map_err(|cause| ManifestError::Unreadable { path: folder.clone(), cause })?, set);
@@ -251,11 +254,22 @@ impl Loader {
         let failed = failed.map(|(place, words)| ManifestError::Release { place, words });
         // A patch for a chart that is missing fails too.
         let rendered = kustomize::render(&build, &charts).await;
-        let (output, rendered_in) =
-            match rendered.or_else(|error| super::prerendered::find(folder).filter(|_| build.edited.is_none()).ok_or(error)) {
-                Ok(rendered) => rendered,
-                Err(error) => return Err(failed.unwrap_or(error)),
-            };
+        let (output, rendered_in) = match rendered
+            .or_else(|error| super::prerendered::find(folder).filter(|_| build.edited.is_none()).ok_or(error))
+        {
+            Ok(rendered) => rendered,
+            Err(ManifestError::Kustomize { words, .. }) if failed.is_none() && build.lacks_secrets => {
+                let (place, name) = (lacking[0].place.clone(), &lacking[0].name);
+                let words = format!("it needs {name}, which git ignores, and does not build without it: {words}; create that file first");
+                return Err(ManifestError::Release { place, words });
+            }
+            Err(error) => return Err(failed.unwrap_or(error)),
+        };
+        for one in lacking {
+            remarks.push((one.place.clone(), format!("{} {}", one.name, ignore::LEFT_OUT)));
+            self.releases.referred.extend(ignore::gitignores(&one.file));
+            self.releases.stand_ins.insert(format!("the file {}", one.name), one.place);
+        }
         self.refused = self.refused.take().or(failed);
         let path = given.to_owned();
         let mut set = blocking(given, move || build.objects(&path, &output, &rendered_in, charts)).await?;

@@ -140,7 +140,10 @@ fn installs(application: &Object, at: &str, source: &Value, trust: &Trust) -> Re
         None => {
             repository::check_revision(revision)?;
             let path = in_tree(application, text(source, "/path"), trust)?;
-            if !path.join("Chart.yaml").is_file() || source["kustomize"].as_object().is_some_and(|options| !options.is_empty()) {
+            // Unless options name the tool, a kustomization wins over a chart.
+            let has_options = |tool: &str| source[tool].as_object().is_some_and(|options| !options.is_empty());
+            let is_kustomization = has_options("kustomize") || !has_options("helm") && files::kustomization_in(&path).is_some();
+            if is_kustomization || !path.join("Chart.yaml").is_file() {
                 return folder(application, at, source, path, namespace, trust).map(Installs::Manifests);
             }
             Source::Local(path)

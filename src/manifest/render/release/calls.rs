@@ -55,7 +55,7 @@ impl Calls<'_> {
     }
 }
 
-fn token_length(text: &str) -> usize {
+pub(super) fn token_length(text: &str) -> usize {
     let is_of_name = |letter: char| letter.is_alphanumeric() || letter == '_';
     let after = |letters: usize| text.char_indices().nth(letters).map_or(text.len(), |(at, _)| at);
     let through = |from: usize, end: &str| text[from..].find(end).map_or(text.len(), |at| from + at + end.len());

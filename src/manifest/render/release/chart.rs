@@ -7,12 +7,12 @@ use crate::manifest::{
         files,
         guard::{Cost, Guard, Refused, real},
         json::{list, text},
-        yaml,
+        pointer, yaml,
     },
 };
 use flate2::read::GzDecoder;
 use futures::future::BoxFuture;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     fs,
@@ -36,6 +36,25 @@ pub(super) struct Chart {
     path: Option<PathBuf>,
     /// Helm must not see its `values.yaml`.
     is_without_defaults: bool,
+    /// Where the dependency is for which this empty chart stands.
+    pending: Option<Source>,
+}
+
+/// Whether values switch a dependency off. `prefix` leads to those of its parent.
+fn is_off(dependency: &Value, prefix: &str, values: &Value) -> bool {
+    let name = dependency["alias"].as_str().unwrap_or(text(dependency, "/name"));
+    for key in text(dependency, "/condition").split(',').map(str::trim).filter(|key| !key.is_empty()) {
+        let at = values::pointer_of(key);
+        let of_all = pointer::get(values, &at).filter(|_| key.starts_with("global."));
+        match of_all.or_else(|| pointer::get(values, &format!("{prefix}{at}"))).and_then(Value::as_bool) {
+            Some(is_on) => return !is_on,
+            // Its own defaults may have this key.
+            None if key.split('.').next() == Some(name) => return false,
+            None => {}
+        }
+    }
+    let tags: Vec<bool> = list(dependency, "/tags").iter().filter_map(|tag| values["tags"][text(tag, "")].as_bool()).collect();
+    !tags.is_empty() && !tags.contains(&true)
 }
 
 /// The dependencies of a `Chart.yaml` that are folders.
@@ -102,11 +121,62 @@ fn read_folder(chart: &Path, guard: &Guard) -> io::Result<Files> {
 }
 
 impl Chart {
-    /// Reads a chart, and gets the dependencies that it does not hold.
+    /// Reads a chart and its dependencies in the tree. Empty charts stand for the others until [`Self::pull_dependencies`].
     pub(super) async fn load(source: &Source, options: &LoadOptions) -> Result<Self, String> {
         let chart = Self::load_boxed(source, &Guard::default(), options).await?;
         chart.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
         Ok(chart)
+    }
+
+    /// Gets the dependencies that are not switched off. `given` has the user's values.
+    pub(super) async fn pull_dependencies(&mut self, given: &Value, options: &LoadOptions) -> Result<(), String> {
+        if !self.pending().is_empty() {
+            let values = self.with_defaults(given);
+            self.pull(vec![String::new()], &values, &Guard::default(), options).await?;
+            self.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// `prefixes` lead to its values, under each name that is switched on.
+    fn pull<'s>(
+        &'s mut self,
+        prefixes: Vec<String>,
+        values: &'s Value,
+        guard: &'s Guard,
+        options: &'s LoadOptions,
+    ) -> BoxFuture<'s, Result<(), String>> {
+        Box::pin(async move {
+            for chart in &mut self.subcharts {
+                let mut on = Vec::new();
+                for dependency in list(&self.about, "/dependencies") {
+                    let name = dependency["alias"].as_str().unwrap_or(chart.name());
+                    let used = prefixes.iter().filter(|prefix| dependency["name"] == chart.name() && !is_off(dependency, prefix, values));
+                    on.extend(used.map(|prefix| pointer::join(prefix, name)));
+                }
+                match chart.pending.clone() {
+                    _ if on.is_empty() => {}
+                    Some(source) => *chart = Self::load_boxed(&source, guard, options).await?,
+                    None => chart.pull(on, values, guard, options).await?,
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The names of the dependencies for which empty charts stand.
+    pub(super) fn pending(&self) -> Vec<&str> {
+        self.subcharts.iter().flat_map(Self::pending).chain(self.pending.as_ref().map(|_| self.name())).collect()
+    }
+
+    /// These values over its defaults.
+    pub(super) fn with_defaults(&self, given: &Value) -> Value {
+        let mut all = json!({});
+        for (prefix, defaults) in self.defaults().into_iter().filter(|(_, defaults)| defaults.json.is_object()) {
+            values::merge(&mut all, &values::overlay(&[(prefix, defaults.json)]));
+        }
+        values::merge(&mut all, given);
+        all
     }
 
     /// Helm renders a subchart once for each of its aliases.
@@ -148,7 +218,13 @@ impl Chart {
                 remote.repository = repository.trim_start_matches('@').trim_start_matches("alias:").into();
                 Source::Remote(remote)
             };
-            chart.subcharts.push(Self::load_boxed(&source, guard, options).await?);
+            chart.subcharts.push(if matches!(&source, Source::Local(folder) if folder.exists()) {
+                Self::load_boxed(&source, guard, options).await?
+            } else {
+                let about = json!({"apiVersion": "v2", "name": name, "version": "0.0.0"}).to_string().into_bytes();
+                let empty = Self::of_files(Files::from([("Chart.yaml".into(), about)]), &shown.join("charts"), guard);
+                Self { pending: Some(source), ..empty.map_err(|error| error.to_string())? }
+            });
         }
         Ok(Self { path: Some(path), ..chart })
     }
@@ -177,6 +253,7 @@ impl Chart {
             files,
             path: None,
             is_without_defaults: false,
+            pending: None,
         })
     }
 
@@ -208,6 +285,31 @@ impl Chart {
             .named_subcharts()
             .flat_map(|(name, chart)| chart.template_at(shown).into_iter().map(move |(prefix, text)| (format!("/{name}{prefix}"), text)));
         below.chain(own.map(|content| (String::new(), String::from_utf8_lossy(content).into_owned()))).collect()
+    }
+
+    /// The texts of its templates and of those of its subcharts.
+    pub(super) fn templates(&self) -> Vec<&str> {
+        let own = self.files.iter().filter(|(name, _)| name.starts_with("templates")).filter_map(|(_, text)| str::from_utf8(text).ok());
+        own.chain(self.subcharts.iter().flat_map(Self::templates)).collect()
+    }
+
+    /// Its `values.schema.json` and those of its subcharts, each with the pointer below which it applies.
+    pub(super) fn schemas(&self) -> Vec<(String, Value)> {
+        let own = self.files.get(Path::new("values.schema.json")).and_then(|content| serde_json::from_slice(content).ok());
+        let below = self
+            .named_subcharts()
+            .flat_map(|(name, chart)| chart.schemas().into_iter().map(move |(prefix, schema)| (format!("/{name}{prefix}"), schema)));
+        own.map(|schema| (String::new(), schema)).into_iter().chain(below).collect()
+    }
+
+    /// Its folder, unless it is an archive.
+    pub(super) fn folder(&self) -> Option<&Path> {
+        self.path.as_deref().filter(|path| !path.is_file())
+    }
+
+    /// Its `Chart.yaml`.
+    pub(super) fn place(&self) -> Place {
+        Place::of_file(files::normal(&self.shown.join("Chart.yaml")))
     }
 
     pub(super) fn required_file(&self, name: &Path) -> Result<(Place, String), String> {
@@ -268,6 +370,7 @@ impl Chart {
 
     fn is_as_stored(&self, revision: Revision<'_>) -> bool {
         !self.is_without_defaults
+            && self.pending.is_none()
             && self.files.iter().all(|(name, content)| rewritten(name, content, revision).is_none())
             && self.subcharts.iter().all(|chart| chart.path.is_none() && chart.is_as_stored(revision))
     }
@@ -281,7 +384,7 @@ impl Chart {
             }
             write(&copy.join(name), rewritten(name, content, revision).as_ref().map_or(content, String::as_bytes))?;
         }
-        if let Some(own) = self.path.as_deref().filter(|path| !path.is_file()).map(absolute).transpose()? {
+        if let Some(own) = self.folder().map(absolute).transpose()? {
             for entry in fs::read_dir(&own)? {
                 let name = entry?.file_name();
                 if !copy.join(&name).exists() && [".git", "templates", "values.yaml"].iter().all(|left_out| name != *left_out) {
@@ -291,7 +394,10 @@ impl Chart {
         }
         for (index, chart) in self.subcharts.iter().enumerate() {
             // `.helmignore` may name the folder of a subchart.
-            let folder = chart.shown.file_name().filter(|_| chart.path.is_none() && chart.shown.extension().is_none_or(|end| end != "tgz"));
+            let folder = chart
+                .shown
+                .file_name()
+                .filter(|_| chart.path.is_none() && chart.pending.is_none() && chart.shown.extension().is_none_or(|end| end != "tgz"));
             let folder = copy.join("charts").join(folder.map_or_else(|| format!("dependency-{index}").into(), ToOwned::to_owned));
             match chart.path.as_ref().filter(|path| path.is_file() && chart.is_as_stored(revision)) {
                 Some(archive) => symlink(absolute(archive)?, folder.with_extension("tgz"))?,

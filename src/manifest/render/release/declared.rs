@@ -1,7 +1,7 @@
 //! Releases that files declare, before anything is fetched or rendered.
 
 use super::{
-    Folder, Release, SOURCE_IGNORE, Source, argo, flux, helmfile, ownership, repository,
+    Folder, Owner, Release, SOURCE_IGNORE, Source, argo, flux, helmfile, repository,
     values::{RENDER_IT, Values},
 };
 use crate::{
@@ -46,12 +46,7 @@ pub(in crate::manifest) struct Declared {
     pub(in crate::manifest) place: Place,
     /// Its name, chart or values mention a Redis.
     pub(in crate::manifest) suggests_redis: bool,
-    /// Deleting it deletes what it has installed.
-    pub(super) cascades: bool,
-    /// That of the declaration itself, if it names one.
-    pub(super) namespace: String,
-    /// Where it installs; empty for its own cluster.
-    pub(super) cluster: String,
+    pub(super) owner: Owner,
     /// The folders of the repository that it names.
     pub(super) folders: Vec<PathBuf>,
     /// What the declaration says, as JSON.
@@ -74,10 +69,7 @@ pub(crate) struct Listed {
     pub(crate) name: String,
     /// `HelmRelease redis`.
     pub(crate) subject: String,
-    /// The subject, with the name of its Helm release if Flux gives it another.
-    pub(crate) identity: String,
-    /// That of the declaration itself, if it names one.
-    pub(crate) namespace: String,
+    pub(crate) owner: Owner,
     pub(crate) file: Arc<PathBuf>,
     /// The declaration, as JSON.
     pub(crate) written: String,
@@ -156,9 +148,7 @@ impl Declared {
                 || is_remote_redis
                 || chart.is_some_and(|field| mentions_redis(json::text(&object.json, field)))
                 || !below_redis(&part).is_empty(),
-            cascades: ownership::cascades(object),
-            namespace: object.namespace().to_owned(),
-            cluster: ownership::cluster(object),
+            owner: Owner::of(kind, name, object, installs.as_ref().ok()),
             folders: folders.collect(),
             written: part.to_string(),
             referred: if installs.is_ok() { Vec::new() } else { values_files(&object.place.file, &part, trust) },
@@ -215,8 +205,7 @@ impl Declared {
         files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
         let (name, file, written) = (self.name.clone(), self.place.file.clone(), self.written.clone());
         let (subject, fingerprint, suggests_redis) = (self.subject(), self.fingerprint(set), self.suggests_redis);
-        let (identity, namespace) = (self.identity(), self.namespace.clone());
-        Listed { name, subject, identity, namespace, file, written, fingerprint, folders, files, is_folder, suggests_redis }
+        Listed { name, subject, owner: self.owner.clone(), file, written, fingerprint, folders, files, is_folder, suggests_redis }
     }
 
     /// A hash of the declaration, its values, and the objects of its set that act on what it installs.
@@ -246,7 +235,7 @@ impl Declared {
             |object: &Object| ["Secret", "ConfigMap", "PersistentVolumeClaim"].contains(&object.kind()) && text.contains(object.name());
         let acting = set.iter().filter(|object| is_named(object) || self.suggests_redis && POLICIES.contains(&object.kind()));
         acting.for_each(|object| hash.update(object.hash()));
-        format!("{:x}", hash.chain_update(text).chain_update(&self.cluster).finalize())
+        format!("{:x}", hash.chain_update(text).chain_update(&self.owner.cluster).finalize())
     }
 }
 

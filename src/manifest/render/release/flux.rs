@@ -18,7 +18,7 @@ use crate::{
             json::{list, text},
             pointer,
         },
-        render::overlay::Overlay,
+        render::{overlay::Overlay, secrets::STAND_IN_PASSWORD},
     },
 };
 use serde_json::Value;
@@ -97,6 +97,7 @@ fn folder(
             Err(reason) => variables.add_unreadable_source(reason),
         }
     }
+    variables.is_always_used = spec["postBuild"]["substituteStrategy"] == "Always";
     json::map(spec, "/postBuild/substitute").iter().for_each(|(name, value)| variables.set(name, value));
     let namespace = spec["targetNamespace"].as_str().map(str::to_owned);
     let mut folder = Folder { path, namespace, tool: Tool::Flux, overlay: Overlay::of_flux(own, "/spec"), variables, trust: trust.clone() };
@@ -187,7 +188,8 @@ impl Reader<'_> {
         let found = found.filter(|(content, ..)| !content.starts_with("ENC["));
         match (found, target) {
             (Some((content, place, _)), Some(target)) => {
-                release.set.push(Set { text: format!("{target}={content}"), is_string: false, place: Some(place) });
+                let (value, is_string) = target_value(&content, reference["literal"] == true);
+                release.set.push(Set { text: format!("{target}={value}"), is_string, place: Some(place) });
             }
             (Some((content, place, is_encoded)), None) => {
                 let parsed = values::parse(&content, &place)?;
@@ -195,13 +197,24 @@ impl Reader<'_> {
             }
             // Any password does for a test.
             (None, Some(target)) if holds(target.rsplit('.').next().unwrap_or_default(), &[Kind::Password]) => {
-                release.set.push(Set { text: format!("{target}=stand-in-password"), is_string: true, place: None });
+                release.set.push(Set { text: format!("{target}={STAND_IN_PASSWORD}"), is_string: true, place: None });
             }
-            (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {}
+            (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => release.may_get_more = true,
             (None, _) => return Err(missing(reference)),
         }
         Ok(())
     }
+}
+
+/// The value for a `targetPath` in the syntax of `--set`, and whether it is a text whatever it looks like.
+fn target_value(content: &str, is_literal: bool) -> (String, bool) {
+    const QUOTES: [char; 2] = ['"', '\''];
+    if is_literal {
+        let escaped = content.chars().flat_map(|letter| r"\,[]{}".contains(letter).then_some('\\').into_iter().chain([letter]));
+        return (escaped.collect(), true);
+    }
+    let is_quoted = QUOTES.iter().any(|quote| content.starts_with(*quote) && content.ends_with(*quote));
+    ((if is_quoted { content.trim_matches(QUOTES) } else { content }).to_owned(), is_quoted)
 }
 
 fn missing(reference: &Value) -> String {

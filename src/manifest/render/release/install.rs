@@ -3,10 +3,13 @@
 use super::{ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared, values::Searches, variables::Unresolved};
 use crate::{
     base::redact::Redactor,
-    manifest::{LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below},
+    manifest::{LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below, render::ignore},
 };
 use futures::{StreamExt as _, stream};
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 use tokio::sync::Mutex;
 
 /// Releases that are pulled and rendered at the same time.
@@ -25,6 +28,8 @@ pub(crate) struct Releases {
     /// Also those that are not selected.
     pub(crate) declared: BTreeSet<Listed>,
     pub(crate) owned: Vec<Owned>,
+    /// The values and files that got a stand-in, each with the place that needs it. Their names stay when folders move.
+    pub(crate) stand_ins: BTreeMap<String, Place>,
     /// The charts and values files of the tree that declared releases use.
     pub(crate) used: BTreeSet<PathBuf>,
     /// The kustomizations, charts and files that were read for the folders of declared releases.
@@ -51,7 +56,7 @@ pub(super) struct Installed {
 
 impl Installed {
     async fn of(release: &Release, place: Option<Place>, options: &LoadOptions) -> Result<(Self, ManifestSet), String> {
-        let prepared = Prepared::of(release, options).await?;
+        let mut prepared = Prepared::of(release, options).await?;
         let set = prepared.install().await?;
         options.charts.secrets.learn(&prepared.set, &set.objects);
         Ok((Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() }, set))
@@ -72,10 +77,52 @@ impl Releases {
         self.skipped.iter().flat_map(Folder::files)
     }
 
+    /// The Flux variables that have neither a value nor a default, each with the line that uses it.
+    pub(crate) fn unset_variables(&self) -> impl Iterator<Item = (&str, &Place)> {
+        self.unresolved.unset.iter().map(|(name, place)| (name.as_str(), place))
+    }
+
+    /// Keeps a rendered release, and names its stand-ins once. Returns why it stays untested although its Redis is judged.
+    fn add(&mut self, installed: Installed, release: &Release, set: &mut ManifestSet) -> Option<String> {
+        let (prepared, chart) = (&installed.prepared, installed.prepared.chart.name());
+        let place = installed.place.clone().unwrap_or_else(|| prepared.chart.place());
+        let (required, switched_off) = (prepared.stand_ins.keys(), prepared.chart.pending().join(", "));
+        // A declaration has all the values that its tool will use. A chart without any shows little of how it is deployed.
+        let is_complete = installed.place.is_some() && !release.may_get_more && prepared.left_out.is_empty();
+        let doubt = (!required.is_empty() && (is_complete || prepared.has_no_values())).then(|| {
+            let remedy = if is_complete { "add it to the values of the release" } else { "give the values that you deploy with --values" };
+            format!("Helm refuses the chart {chart} without {}, so it was only judged with a stand-in; {remedy}", required.join(", "))
+        });
+        let passwords = release.set.iter().filter(|set| set.place.is_none()).map(|set| set.pair().0.to_owned());
+        let keys: Vec<String> = passwords.chain(required).collect();
+        self.stand_ins.extend(keys.iter().map(|key| (format!("the value {key} of the chart {chart}"), place.clone())));
+        let mut remarks = Vec::new();
+        if !keys.is_empty() && doubt.is_none() {
+            remarks.push(format!("the chart {chart} got a stand-in for {}, which no file sets", keys.join(", ")));
+        }
+        if !switched_off.is_empty() {
+            remarks.push(format!("an empty chart is the stand-in for each dependency that is switched off: {switched_off}"));
+        }
+        for file in &prepared.left_out {
+            remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
+            self.referred.extend(ignore::gitignores(file));
+            self.stand_ins
+                .insert(format!("the file {} of the chart {chart}", file.file_name().unwrap_or_default().display()), place.clone());
+        }
+        if !remarks.is_empty() && has_server(set) {
+            remarks.into_iter().for_each(|words| set.remark(place.clone(), words));
+        }
+        self.installed.push(installed);
+        doubt
+    }
+
     /// Renders a chart that no file declares.
     pub(in crate::manifest) async fn install(&mut self, release: &Release, options: &LoadOptions) -> Result<ManifestSet, String> {
-        let (installed, set) = Installed::of(release, None, options).await?;
-        self.installed.push(installed);
+        let (installed, mut set) = Installed::of(release, None, options).await?;
+        let subject = format!("chart {}", installed.prepared.chart.name());
+        if let Some(reason) = self.add(installed, release, &mut set).filter(|_| has_server(&set)) {
+            self.untested.push(Untested { needs_operator: false, subject, place: release.place(), fingerprint: reason.clone(), reason });
+        }
         Ok(set)
     }
 
@@ -85,6 +132,7 @@ impl Releases {
         self.left_out.append(&mut other.left_out);
         self.declared.append(&mut other.declared);
         self.owned.append(&mut other.owned);
+        self.stand_ins.append(&mut other.stand_ins);
         self.used.append(&mut other.used);
         self.followed.append(&mut other.followed);
         self.unread.append(&mut other.unread);
@@ -168,14 +216,22 @@ impl Releases {
         };
         let results: Vec<_> = stream::iter(0..declared.len()).map(render).buffered(AT_ONCE).collect().await;
         for (declared, result) in declared.iter().zip(results) {
-            match result.map(|result| result.and_then(|(installed, set)| Ok((installed, Self::without_clash(set, all)?)))) {
-                Some(Ok((installed, set))) => {
-                    self.installed.push(installed);
+            let result = result.map(|result| result.and_then(|(installed, set)| Ok((installed, Self::without_clash(set, all)?))));
+            match (result, &declared.installs) {
+                (Some(Ok((installed, mut set))), Ok(Installs::Chart(release))) => {
+                    if let Some(reason) = self.add(installed, release, &mut set) {
+                        self.record(declared, beside, &reason, has_server(&set), all);
+                    }
                     self.owned.extend(declared.owned(&set.objects, &[]));
                     all.append(set);
                 }
-                Some(Err(reason)) => self.leave_out(declared, beside, &reason, all),
-                None => {}
+                (Some(Err(reason)), Ok(Installs::Chart(release)))
+                    if !reason.contains(CLASH) && release.runs_no_redis(&declared.name, &options.charts) =>
+                {
+                    self.record(declared, beside, &reason, false, all);
+                }
+                (Some(Err(reason)), _) => self.leave_out(declared, beside, &reason, all),
+                _ => {}
             }
         }
     }
@@ -199,6 +255,12 @@ impl Releases {
 
     /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as a remark.
     pub(in crate::manifest) fn leave_out(&mut self, declared: &Declared, beside: &[Object], reason: &str, set: &mut ManifestSet) {
+        let mut paths = declared.paths().into_iter().chain(declared.folder().into_iter().flat_map(Folder::files));
+        let may_have_redis = declared.suggests_redis || reason.contains(CLASH) || paths.any(|path| has_redis_below(&path));
+        self.record(declared, beside, reason, may_have_redis, set);
+    }
+
+    fn record(&mut self, declared: &Declared, beside: &[Object], reason: &str, may_have_redis: bool, set: &mut ManifestSet) {
         let (subject, place) = (declared.subject(), declared.place.clone());
         let untested = Untested {
             needs_operator: false,
@@ -207,12 +269,11 @@ impl Releases {
             reason: reason.into(),
             fingerprint: declared.fingerprint(beside),
         };
-        let mut paths = declared.paths().into_iter().chain(declared.folder().into_iter().flat_map(Folder::files));
-        if declared.suggests_redis || reason.contains(CLASH) || paths.any(|path| has_redis_below(&path)) {
+        if may_have_redis {
             self.untested.push(untested);
         } else {
             self.left_out.push(untested);
-            set.remark(place, format!("{subject} mentions no Redis and is left out: {reason}"));
+            set.remark(place, format!("{subject} shows no Redis and is left out: {reason}"));
         }
     }
 
@@ -231,6 +292,10 @@ impl Releases {
             None => Ok(set),
         }
     }
+}
+
+fn has_server(set: &ManifestSet) -> bool {
+    Roles::of(set).servers().next().is_some()
 }
 
 const CLASH: &str = "another release has the same";

@@ -21,6 +21,7 @@ mod render;
 mod repository;
 mod revision;
 mod source_ignore;
+mod stand_ins;
 mod upgrade;
 mod values;
 mod variables;
@@ -28,10 +29,11 @@ mod variables;
 use super::overlay::Overlay;
 pub(in crate::manifest) use crate::manifest::redis::concern::may_declare;
 use crate::{
-    base::redact::Redactor,
+    base::{products::mentions_redis, redact::Redactor},
     manifest::{
         Place,
         object::{files, yaml},
+        redis::concern::below_redis,
     },
 };
 pub(in crate::manifest) use declared::{Declared, Installs, LeadsToRedis, declarations};
@@ -42,10 +44,12 @@ pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
 pub(crate) use in_force::InForce;
 pub(crate) use install::Releases;
 pub(in crate::manifest) use kustomize::read as of_kustomization;
-pub(crate) use ownership::Owned;
+pub(crate) use ownership::{Owned, Owner, Removal};
 pub(crate) use render::SECOND_DOCUMENT;
 pub(in crate::manifest) use repository::files_with_variables;
+use serde_json::json;
 pub(in crate::manifest) use source_ignore::SOURCE_IGNORE;
+pub(super) use stand_ins::MARKER;
 use std::path::{Path, PathBuf};
 pub(crate) use values::{Change, Proven, Searches};
 use values::{Set, Values};
@@ -104,6 +108,8 @@ pub(in crate::manifest) struct Release {
     is_templated: bool,
     /// Its tool is told to leave Secrets as they are in the cluster.
     keeps_secrets: bool,
+    /// It names a source of values that the checkout lacks.
+    may_get_more: bool,
     post_renderers: Vec<Overlay>,
 }
 
@@ -172,6 +178,7 @@ impl Release {
             replaces_defaults: false,
             is_templated: false,
             keeps_secrets: false,
+            may_get_more: false,
             post_renderers: Vec::new(),
         }
     }
@@ -212,6 +219,34 @@ impl Release {
             (Values::OfChart(_), Source::Remote(_)) => None,
         });
         chart.into_iter().chain(values).map(|path| files::normal(&path))
+    }
+
+    /// Whether a chart that is not in the tree shows that it runs no Redis: it installs an operator, or its values turn each Redis off.
+    fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions) -> bool {
+        let Source::Remote(Remote { name, .. }) = &self.source else { return false };
+        let mut all = json!({});
+        for source in self.values.iter().cloned().chain(options.values.iter().cloned().map(Values::File)) {
+            match source {
+                Values::Inline(object) => values::lay_over(&mut all, [&object]),
+                Values::File(file) => {
+                    match files::read_text(&file).ok().and_then(|text| values::documents(&text, &Place::default()).ok()) {
+                        Some(documents) => values::lay_over(&mut all, &documents),
+                        None => return false,
+                    }
+                }
+                Values::OfChart(_) => return false,
+            }
+        }
+        values::lay_over(&mut all, &self.all_set(options).iter().map(Set::document).collect::<Vec<_>>());
+        let named_one = !below_redis(&all).is_empty();
+        values::without_absent_redis(&mut all, true);
+        let is_named = [name.as_str(), declared_as, all["image"].to_string().as_str()].into_iter().any(mentions_redis);
+        mentions_redis(name) && name.ends_with("-operator") || named_one && !is_named && below_redis(&all).is_empty()
+    }
+
+    /// Its `--set`, and then those of the command line.
+    fn all_set(&self, options: &ChartOptions) -> Vec<Set> {
+        self.set.iter().cloned().chain(options.set.iter().flat_map(|argument| Set::of_argument(argument))).collect()
     }
 
     /// Where an error about an undeclared chart points to.

@@ -6,6 +6,7 @@ use super::{
     fetch::helm,
     post_render, random,
     revision::Revision,
+    stand_ins::{Search, StandIns},
     values::{self, Change, Set, Values},
 };
 use crate::{
@@ -13,11 +14,15 @@ use crate::{
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, Place,
         object::{files, json::text, kinds, pointer},
-        render::{helm::Sources, overlay::Overlay, quoted::Quoted},
+        render::{helm::Sources, ignore, overlay::Overlay, quoted::Quoted},
     },
 };
-use serde_json::Value;
-use std::{ffi::OsString, fs, path::Path};
+use serde_json::{Value, json};
+use std::{
+    ffi::OsString,
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// A release whose chart and values have been read.
 #[derive(Debug)]
@@ -31,6 +36,10 @@ pub(super) struct Prepared {
     /// Where the second document of a values file begins.
     pub(super) second_documents: Vec<Place>,
     pub(super) set: Vec<Set>,
+    /// For the values that the chart requires and nothing sets.
+    pub(super) stand_ins: StandIns,
+    /// The files of secret values that git ignores.
+    pub(super) left_out: Vec<PathBuf>,
     is_templated: bool,
     keeps_secrets: bool,
     post_renderers: Vec<Overlay>,
@@ -51,8 +60,13 @@ impl Prepared {
         let mut chart = Chart::load(&release.source, options).await?;
         let given: Vec<Values> = options.charts.values.iter().cloned().map(Values::File).collect();
         let (mut values, mut texts, mut second_documents) = (Vec::new(), Vec::new(), Vec::new());
-        for source in release.values.iter().chain(&given) {
+        let (mut left_out, is_of_secrets) = (Vec::new(), |file: &Path| ignore::names_secrets(&file.to_string_lossy()));
+        for (index, source) in release.values.iter().chain(&given).enumerate() {
             let (place, text) = match source {
+                Values::File(file) if index < release.values.len() && is_of_secrets(file) && ignore::is_left_out(Path::new("."), file) => {
+                    left_out.push(files::normal(file));
+                    continue;
+                }
                 Values::File(file) => (Place::of_file(files::normal(file)), files::read_text(file).map_err(|error| error.to_string())?),
                 Values::OfChart(name) => chart.required_file(name)?,
                 Values::Inline(object) => {
@@ -69,9 +83,10 @@ impl Prepared {
         if release.replaces_defaults {
             chart.drop_defaults();
         }
+        let set = release.all_set(&options.charts);
+        chart.pull_dependencies(&merged(&values, &set), options).await?;
         second_documents.extend(chart.second_documents());
         values.iter().try_for_each(|values| values::check(values, |at| chart.has_switch(at)))?;
-        let set = release.set.iter().cloned().chain(options.charts.set.iter().flat_map(|argument| Set::of_argument(argument))).collect();
         let name = release.name.clone().unwrap_or_else(|| chart.name().to_owned());
         if name.starts_with('-') {
             return Err(format!("{name} is no valid release name"));
@@ -84,6 +99,8 @@ impl Prepared {
             texts,
             second_documents,
             set,
+            stand_ins: StandIns::default(),
+            left_out,
             is_templated: release.is_templated,
             keeps_secrets: release.keeps_secrets,
             post_renderers: release.post_renderers.clone(),
@@ -92,10 +109,38 @@ impl Prepared {
     }
 
     /// The objects in the order of an installation, placed in their templates.
-    pub(super) async fn install(&self) -> Result<ManifestSet, String> {
-        let mut set = self.render(Revision::Install).await?;
+    pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
+        let output = match self.template(Revision::Install, &[]).await {
+            Ok(output) => output,
+            Err(words) => Box::pin(self.find_stand_ins(words)).await?,
+        };
+        let mut set = self.objects(&output, Revision::Install).await?;
         self.second_documents.iter().for_each(|place| set.remark(place.clone(), SECOND_DOCUMENT));
         Ok(set)
+    }
+
+    /// Gives a stand-in to one value after the other, until Helm renders the chart. `first` is its error without any.
+    async fn find_stand_ins(&mut self, first: String) -> Result<String, String> {
+        let mut search = Search::new(&self.chart, self.chart.with_defaults(&merged(&self.values, &self.set)), &self.trust);
+        let mut words = first.clone();
+        while let Some(one) = search.next(&words) {
+            self.stand_ins.put(one);
+            match self.template(Revision::Install, &[]).await {
+                Err(other) => words = other,
+                Ok(output) => {
+                    let lacks = |key| format!("the chart {} needs the value {key}, which may decide what Redis does", self.chart.name());
+                    let deciding = self.stand_ins.deciding(self.placed(&output, Revision::Install)?, &self.chart);
+                    return deciding.map_or(Ok(output), |key| Err(format!("{}; set it with --values or --set", lacks(key))));
+                }
+            }
+        }
+        let keys = self.stand_ins.keys().join(", ");
+        Err(self.refusal(&if words == first { first } else { format!("it needs a value for {keys}, and a stand-in does not do: {words}") }))
+    }
+
+    /// Whether neither the chart nor the user has any values.
+    pub(super) fn has_no_values(&self) -> bool {
+        self.chart.with_defaults(&merged(&self.values, &self.set)) == json!({})
     }
 
     /// The objects of an upgrade over the `live` ones; `None` if the chart cannot tell it from an installation.
@@ -118,13 +163,21 @@ impl Prepared {
     }
 
     async fn render(&self, revision: Revision<'_>) -> Result<ManifestSet, String> {
-        let output = self.template(revision, &[]).await?;
-        let mut set = self.parse(&output, revision)?;
-        let sources = Sources::of(&output, |name| self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml"))));
+        self.objects(&self.output(revision, &[]).await?, revision).await
+    }
+
+    fn placed(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
+        let mut set = self.parse(output, revision)?;
+        let sources = Sources::of(output, |name| self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml"))));
         set.objects.iter_mut().for_each(|object| sources.place(object));
         set.remarks.iter_mut().for_each(|(place, _)| *place = sources.line(place.line));
+        Ok(set)
+    }
+
+    async fn objects(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
+        let mut set = self.placed(output, revision)?;
         if self.mentions(&RANDOM) {
-            let again = self.parse(&self.template(revision, &[]).await?, revision)?;
+            let again = self.parse(&self.output(revision, &[]).await?, revision)?;
             let is_new = !matches!(revision, Revision::Install) && !self.keeps_secrets;
             random::stabilise(&mut set.objects, &again.objects, is_new.into());
         }
@@ -133,6 +186,7 @@ impl Prepared {
 
     /// Does what happens to the output of the templates before it is applied.
     async fn finish(&self, mut set: ManifestSet) -> Result<ManifestSet, String> {
+        self.stand_ins.make_unknown(&mut set.objects);
         Box::pin(post_render::apply(&self.post_renderers, &mut set, &self.trust)).await?;
         self.namespace.iter().for_each(|namespace| default_namespace(&mut set.objects, namespace));
         Ok(set)
@@ -140,11 +194,17 @@ impl Prepared {
 
     /// The objects with these values changed.
     pub(super) async fn with(&self, changes: &[Change]) -> Result<ManifestSet, String> {
-        self.finish(self.parse(&self.template(Revision::Trial, changes).await?, Revision::Trial)?).await
+        self.finish(self.parse(&self.output(Revision::Trial, changes).await?, Revision::Trial)?).await
     }
 
+    async fn output(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
+        self.template(revision, changes).await.map_err(|words| self.refusal(&words))
+    }
+
+    /// Its error may hold secrets.
     async fn template(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
-        let changed = (!changes.is_empty()).then(|| values::overlay(changes).to_string());
+        let all = [self.stand_ins.changes().as_slice(), changes].concat();
+        let changed = (!all.is_empty()).then(|| values::overlay(&all).to_string());
         let unwritable = |error| format!("the temporary folder cannot be written: {error}");
         let scratch = tempfile::tempdir().map_err(unwritable)?;
         let mut arguments: Vec<OsString> =
@@ -159,7 +219,7 @@ impl Prepared {
         }
         arguments.push(format!("--namespace={}", self.namespace.as_deref().unwrap_or("default")).into());
         arguments.extend(matches!(revision, Revision::Upgrade { is_upgrade: true, .. }).then(|| "--is-upgrade".into()));
-        helm(&arguments, &self.trust).await.map_err(|words| self.refusal(&words))
+        helm(&arguments, &self.trust).await
     }
 
     /// The chart's defaults and the user's values.
@@ -173,7 +233,7 @@ impl Prepared {
         let quoted = Quoted::by_documents(self.all_values().iter());
         self.set.iter().for_each(|set| set.teach_secrets(&quoted.redactor));
         let words = quoted.redacted(words);
-        let is_about_values = words.contains("execution error") || words.contains("schema");
+        let is_about_values = !self.stand_ins.keys().is_empty() || words.contains("execution error") || words.contains("schema");
         let remedy = if is_about_values { "; correct your values, or add some with --values or --set" } else { "" };
         format!("Helm cannot render the chart {}: {words}{remedy}", self.chart.name())
     }
@@ -196,6 +256,13 @@ impl Prepared {
         set.objects.sort_by_key(|object| order(object, hooks));
         Ok(set)
     }
+}
+
+/// The user's values as one document.
+fn merged(documents: &[Object], set: &[Set]) -> Value {
+    let mut all = json!({});
+    values::lay_over(&mut all, documents.iter().chain(&set.iter().map(Set::document).collect::<Vec<_>>()));
+    all
 }
 
 /// Puts the objects without a namespace into this one.

@@ -2,7 +2,11 @@
 
 use super::budget::Budget;
 use crate::{
-    base::trust::Trust,
+    base::{
+        products::mentions_redis,
+        redact::names::{CREDENTIALS, mentions},
+        trust::Trust,
+    },
     manifest::{
         ManifestSet, Object, Place,
         object::{files, json, pointer, tree::YamlError, yaml},
@@ -88,7 +92,7 @@ impl Set {
         let (key, text) = self.pair();
         let typed = serde_json::from_str::<Value>(text).ok().filter(|value| !self.is_string && (value.is_boolean() || value.is_number()));
         let mut json = Value::Null;
-        pointer::set(&mut json, &key.split('.').fold(String::new(), |at, key| pointer::join(&at, key)), typed.unwrap_or(text.into()));
+        pointer::set(&mut json, &pointer_of(key), typed.unwrap_or(text.into()));
         Object::made(json, self.place.clone().unwrap_or_default())
     }
 }
@@ -123,16 +127,28 @@ pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String
     Ok(documents)
 }
 
+/// Lays values over others, as Helm does.
+pub(super) fn merge(lower: &mut Value, upper: &Value) {
+    match (lower, upper) {
+        (Value::Object(lower), Value::Object(upper)) => {
+            upper.iter().for_each(|(key, value)| merge(lower.entry(key).or_insert(Value::Null), value));
+        }
+        (lower, _) => lower.clone_from(upper),
+    }
+}
+
+/// The same with each document that is not empty.
+pub(super) fn lay_over<'o>(lower: &mut Value, documents: impl IntoIterator<Item = &'o Object>) {
+    documents.into_iter().filter(|document| document.json.is_object()).for_each(|document| merge(lower, &document.json));
+}
+
+/// The pointer for a key such as `auth.password`.
+pub(super) fn pointer_of(key: &str) -> String {
+    key.split('.').fold(String::new(), |at, key| pointer::join(&at, key))
+}
+
 /// Several documents as one, merged as Helm 4 does it. Helm 3 would read only the first.
 pub(super) fn merged(documents: &[Object]) -> Option<String> {
-    fn merge(lower: &mut Value, upper: &Value) {
-        match (lower, upper) {
-            (Value::Object(lower), Value::Object(upper)) => {
-                upper.iter().for_each(|(key, value)| merge(lower.entry(key).or_insert(Value::Null), value));
-            }
-            (lower, _) => lower.clone_from(upper),
-        }
-    }
     (documents.len() > 1 && documents.iter().all(|document| document.json.is_object())).then(|| {
         let mut all = Value::Null;
         documents.iter().for_each(|document| merge(&mut all, &document.json));
@@ -160,6 +176,22 @@ fn leaves(json: &Value) -> BTreeMap<String, &Value> {
         }
     }
     leaves
+}
+
+/// Takes out the values of each Redis that is turned off, or that runs elsewhere.
+pub(super) fn without_absent_redis(values: &mut Value, is_top: bool) {
+    let is_absent = |key: &str, redis: &Value| {
+        let is_off = ["enabled", "deploy", "install", "create"].iter().any(|switch| redis[switch] == false)
+            && ["deploy", "install", "create"].iter().all(|switch| redis[switch] != true);
+        // At the top, a host may be that of a subchart.
+        let is_address = !is_top && !json::text(redis, "/host").is_empty() && redis["deploy"] != true && redis["image"].is_null();
+        let is_login = !is_top && mentions(key, CREDENTIALS);
+        mentions_redis(key) && (is_off || is_login || is_address || redis["type"] == "external")
+    };
+    if let Value::Object(fields) = values {
+        fields.retain(|key, value| !is_absent(key, value));
+        fields.values_mut().for_each(|value| without_absent_redis(value, false));
+    }
 }
 
 /// Refuses values that Helm would take for text although they stand for something else.

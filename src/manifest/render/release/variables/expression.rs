@@ -3,10 +3,17 @@
 use super::{Unknown, Unresolved, Variables};
 use crate::manifest::object::guard::{Cost, Guard, Refused};
 
-/// Longer ones come before those that they begin with.
+/// Longer ones come before those that they begin with. The first five give a default.
 const OPERATORS: [&str; 18] = [":=", ":-", ":?", ":+", "=", ":", "^^", "^", ",,", ",", "##", "#", "%%", "%", "//", "/#", "/%", "/"];
 
-pub(super) fn expand(mut rest: &str, variables: &Variables, guard: &Guard, unresolved: &mut Unresolved) -> Result<String, Refused> {
+/// `unset` gets the variables that have neither a value nor a default.
+pub(super) fn expand(
+    mut rest: &str,
+    variables: &Variables,
+    guard: &Guard,
+    unresolved: &mut Unresolved,
+    unset: &mut Vec<String>,
+) -> Result<String, Refused> {
     let mut text = String::new();
     while let Some(start) = rest.find('$') {
         text.push_str(&rest[..start]);
@@ -17,8 +24,8 @@ pub(super) fn expand(mut rest: &str, variables: &Variables, guard: &Guard, unres
             continue;
         }
         let Some(end) = closing_brace(rest) else { break };
-        let inner = expand(&rest[2..end], variables, &guard.nest()?, unresolved)?;
-        let value = evaluate(&inner, variables, guard).unwrap_or_else(|unknown| {
+        let inner = expand(&rest[2..end], variables, &guard.nest()?, unresolved, unset)?;
+        let value = evaluate(&inner, variables, guard, unset).unwrap_or_else(|unknown| {
             unresolved.insert(&rest[..=end], unknown);
             rest[..=end].to_owned()
         });
@@ -38,11 +45,13 @@ fn closing_brace(text: &str) -> Option<usize> {
     })
 }
 
-fn evaluate(expression: &str, variables: &Variables, guard: &Guard) -> Result<String, Unknown> {
+fn evaluate(expression: &str, variables: &Variables, guard: &Guard, unset: &mut Vec<String>) -> Result<String, Unknown> {
     let unsupported = || Unknown::because("this form is not substituted here; write `$${` if it is meant for a shell");
     let named = expression.strip_prefix('#').unwrap_or(expression);
     let (name, function) = named.split_at(named.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(named.len()));
     let value = variables.get(Some(name).filter(|name| !name.is_empty()).ok_or_else(unsupported)?)?;
+    let has_default = OPERATORS[..5].iter().any(|operator| function.starts_with(operator));
+    unset.extend((!has_default && variables.lacks(name)).then(|| name.to_owned()));
     match function {
         "" if named == expression => Ok(value.to_owned()),
         "" => Ok(value.len().to_string()),

@@ -29,6 +29,8 @@ pub(in crate::manifest) struct Variables {
     values: BTreeMap<String, Result<String, Unknown>>,
     /// A source cannot be read, and may have any other variable.
     others: Option<Unknown>,
+    /// Flux fills in defaults even if there is no variable.
+    pub(super) is_always_used: bool,
     /// The hashes of the sources that other folders build. Nested Kustomizations may use them.
     pub(in crate::manifest) supplied: Vec<String>,
     /// The Secrets that values are from.
@@ -52,7 +54,7 @@ impl Unknown {
 impl Variables {
     /// Flux then substitutes nothing, not even defaults.
     pub(super) fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.others.is_none()
+        self.values.is_empty() && self.others.is_none() && !self.is_always_used
     }
 
     pub(super) fn that_name_redis(&self) -> impl Iterator<Item = &str> {
@@ -85,6 +87,10 @@ impl Variables {
         self.others = Some(Unknown::because(reason));
     }
 
+    fn lacks(&self, name: &str) -> bool {
+        self.others.is_none() && !self.values.contains_key(name)
+    }
+
     fn get(&self, name: &str) -> Result<&str, Unknown> {
         match self.values.get(name).map_or(self.others.as_ref().map_or(Ok(""), Err), |value| value.as_deref()) {
             // Any password does for a test. Many repositories give all variables of a Secret that prefix.
@@ -99,9 +105,11 @@ impl Variables {
         if self.is_empty() || ["labels", "annotations"].iter().any(|field| object.json["metadata"][field][SWITCH] == "disabled") {
             return Ok(());
         }
-        let mut substitution = Substitution { variables: self, guard: Guard::default(), unresolved, retyped: BTreeMap::new() };
+        let mut substitution =
+            Substitution { variables: self, guard: Guard::default(), unresolved, retyped: BTreeMap::new(), unset: Vec::new() };
         substitution.value(&mut object.json, "")?;
-        let Substitution { mut retyped, .. } = substitution;
+        let Substitution { mut retyped, unset, .. } = substitution;
+        unset.into_iter().for_each(|(name, at)| _ = unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at)));
         for refusal in if retyped.is_empty() { Vec::new() } else { object.refusals() } {
             let Some(written) = retyped.remove(&refusal.pointer) else { continue };
             let reason = "Flux drops the quotes around it, and the API server refuses the result; put quotes into the variable's value";
@@ -132,6 +140,8 @@ struct Substitution<'s> {
     unresolved: &'s mut Unresolved,
     /// The texts that became something else, as they were written, by their pointers.
     retyped: BTreeMap<String, String>,
+    /// The variables without a value or a default, each with the pointer to its use.
+    unset: Vec<(String, String)>,
 }
 
 impl Substitution<'_> {
@@ -150,7 +160,7 @@ impl Substitution<'_> {
             }
             Value::Object(fields) => {
                 for (key, mut field) in std::mem::take(fields) {
-                    let key = if key.contains('$') { self.text(&key)? } else { key };
+                    let key = if key.contains('$') { self.text(&key, &pointer::join(at, &key))? } else { key };
                     self.value(&mut field, &pointer::join(at, &key))?;
                     fields.insert(key, field);
                 }
@@ -163,7 +173,7 @@ impl Substitution<'_> {
     /// Flux substitutes in YAML that it has written with only the quotes that are needed, and parses the result.
     fn scalar(&mut self, written: &str, at: &str) -> Result<Value, Refused> {
         let unquoted = |text: &str| yaml::embedded(&format!("key: {text}")).and_then(|document| document.get("key").cloned());
-        let text = self.text(written)?;
+        let text = self.text(written, at)?;
         if text == written || written.contains('\n') || unquoted(written).is_none_or(|same| same != written) {
             return Ok(text.into());
         }
@@ -176,8 +186,11 @@ impl Substitution<'_> {
         Ok(value)
     }
 
-    fn text(&mut self, written: &str) -> Result<String, Refused> {
-        expression::expand(written, self.variables, &self.guard, self.unresolved)
+    fn text(&mut self, written: &str, at: &str) -> Result<String, Refused> {
+        let mut unset = Vec::new();
+        let text = expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
+        self.unset.extend(unset.into_iter().map(|name| (name, at.to_owned())));
+        Ok(text)
     }
 }
 
@@ -210,6 +223,15 @@ mod tests {
     #[case("${PASSWORD}", json!(STAND_IN_PASSWORD))]
     fn references_get_their_values(#[case] written: &str, #[case] expected: Value) {
         assert_eq!(substituted(written), Ok(expected));
+    }
+
+    #[test]
+    fn a_variable_is_unset_without_a_value_and_a_default() {
+        let (mut variables, mut unresolved) = (Variables::default(), Unresolved::default());
+        variables.set("EMPTY", &json!(""));
+        let mut object = Object::made(json!({"kind": "A", "spec": "a ${A} ${B:=b} $${C} ${EMPTY} ${D^^} ${E=e}"}), Place::default());
+        variables.substitute(&mut object, &mut unresolved).unwrap();
+        assert_eq!(unresolved.unset.keys().collect::<Vec<_>>(), ["A", "D"]);
     }
 
     #[test]

@@ -15,22 +15,27 @@ use std::collections::BTreeMap;
 /// The annotation that changes with the unknown values of a workload.
 const VERSION: &str = "/metadata/annotations/redis-conformance.io~1unknown-values";
 
-/// The references that stayed in the objects.
 #[derive(Debug, Default)]
-pub(in crate::manifest) struct Unresolved(BTreeMap<String, Unknown>);
+pub(in crate::manifest) struct Unresolved {
+    /// The references that stayed in the objects.
+    references: BTreeMap<String, Unknown>,
+    /// The variables that became empty, each with its first use.
+    pub(in crate::manifest) unset: BTreeMap<String, Place>,
+}
 
 impl Unresolved {
     pub(super) fn insert(&mut self, reference: &str, unknown: Unknown) {
-        self.0.insert(reference.to_owned(), unknown);
+        self.references.insert(reference.to_owned(), unknown);
     }
 
     pub(in crate::manifest) fn append(&mut self, other: &mut Self) {
-        self.0.append(&mut other.0);
+        self.references.append(&mut other.references);
+        self.unset.append(&mut other.unset);
     }
 
     /// Gives an obstacle to each server whose workload, configuration or claim has such a reference.
     pub(in crate::manifest) fn mark(&self, set: &mut ManifestSet) {
-        if self.0.is_empty() {
+        if self.references.is_empty() {
             return;
         }
         let index = Index::of(set);
@@ -67,7 +72,7 @@ impl Unresolved {
         };
         let deciding = all.iter().filter(|(object, at, text)| text.contains("${") && decides(object, at));
         let found = deciding.flat_map(|(object, at, text)| {
-            let within = self.0.iter().filter(|(reference, _)| text.contains(*reference));
+            let within = self.references.iter().filter(|(reference, _)| text.contains(*reference));
             within.map(|(reference, unknown)| (object.place_of(at), reference.as_str(), unknown))
         });
         found.collect()

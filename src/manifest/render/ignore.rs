@@ -1,0 +1,107 @@
+//! Reads files with the patterns of `.gitignore`.
+
+use crate::{
+    base::{
+        glob::Glob,
+        redact::names::{CREDENTIALS, Kind, mentions},
+    },
+    manifest::object::{files, git, guard::real},
+};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+/// Follows the name of such a file of secrets in a remark.
+pub(super) const LEFT_OUT: &str = "is missing and git ignores it; the secrets in it get stand-ins";
+
+/// The patterns of each file that has been read.
+#[derive(Default)]
+pub(super) struct Ignore(BTreeMap<PathBuf, Vec<Pattern>>);
+
+struct Pattern {
+    glob: Glob,
+    is_negated: bool,
+}
+
+impl Ignore {
+    /// Whether these files, the outermost first, leave a real path out.
+    pub(super) fn ignores(&mut self, lists: &[PathBuf], path: &Path) -> bool {
+        let verdict = |file: &PathBuf| {
+            let below = path.strip_prefix(real(&file.with_file_name(""))).ok()?;
+            let read = |file: &PathBuf| files::read_text(file).map(|text| parse(&text)).unwrap_or_default();
+            last_match(self.0.entry(file.clone()).or_insert_with_key(read), below)
+        };
+        lists.iter().rev().find_map(verdict).unwrap_or(false)
+    }
+}
+
+/// The nearest real folder above a missing file, and the file below that.
+fn located(file: &Path) -> Option<(PathBuf, PathBuf)> {
+    let file = files::normal(&std::path::absolute(file).ok()?);
+    let folder = file.ancestors().find(|above| above.is_dir())?;
+    Some((real(folder), real(folder).join(file.strip_prefix(folder).ok()?)))
+}
+
+/// The `.gitignore` files that apply to a missing file, the outermost first.
+pub(super) fn gitignores(file: &Path) -> Vec<PathBuf> {
+    let above = |folder: &PathBuf| folder.parent().filter(|_| !folder.join(".git").exists()).map(Path::to_owned);
+    let folders: Vec<PathBuf> = std::iter::successors(located(file).map(|(folder, _)| folder), above).collect();
+    folders.iter().rev().map(|folder| folder.join(".gitignore")).filter(|list| list.is_file()).collect()
+}
+
+/// Whether a file that `folder` needs is missing because git ignores it. Git cannot be asked in the copies of `gate` and `fix`.
+pub(super) fn is_left_out(folder: &Path, file: &Path) -> bool {
+    let Some((_, whole)) = Some(file).filter(|file| !file.exists()).and_then(located) else { return false };
+    let (lists, mut ignore, folder) = (gitignores(file), Ignore::default(), real(folder));
+    ignore.ignores(&lists, &whole) && !ignore.ignores(&lists, &folder) || git::ignores(&folder, &whole)
+}
+
+/// Whether the name of a file says that it holds secrets.
+pub(super) fn names_secrets(name: &str) -> bool {
+    let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
+    mentions(file, CREDENTIALS)
+        || file.split('.').any(|part| part == "env")
+        || mentions(folder.rsplit('/').next().unwrap_or(folder), &[Kind::Secret])
+}
+
+fn parse(text: &str) -> Vec<Pattern> {
+    let lines = text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let glob = |line: &str| Glob::gitignore(line.trim_start_matches('!').trim_end_matches('/'));
+    lines.map(|line| Pattern { glob: glob(line), is_negated: line.starts_with('!') }).collect()
+}
+
+/// Whether the last pattern that matches the path, or a folder above it, leaves the path out.
+fn last_match(patterns: &[Pattern], path: &Path) -> Option<bool> {
+    let paths: Vec<_> = path.ancestors().map(Path::to_string_lossy).filter(|path| !path.is_empty()).collect();
+    let last = patterns.iter().rfind(|pattern| paths.iter().any(|path| pattern.glob.matches(path)))?;
+    Some(!last.is_negated)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[rstest::rstest]
+    #[case("*.yaml", Some(true))]
+    #[case("shop/", Some(true))]
+    #[case("/shop", None)]
+    #[case("apps/**/a.yaml", Some(true))]
+    #[case("/*\n!/apps/\n# apps", Some(false))]
+    #[case("!a.yaml\nshop/", Some(true))]
+    fn the_last_pattern_decides(#[case] text: &str, #[case] expected: Option<bool>) {
+        assert_eq!(last_match(&parse(text), Path::new("apps/shop/a.yaml")), expected);
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded(128))]
+
+        #[test]
+        fn a_pattern_for_a_folder_covers_its_files(pattern in "[ab*/]{1,6}", folder in "[ab](/[ab]){0,2}") {
+            let file = format!("{folder}/c");
+            let covers = |path: &str| last_match(&parse(&pattern), Path::new(path)).is_some();
+            prop_assert!(!covers(&folder) || covers(&file));
+        }
+    }
+}
