@@ -25,9 +25,13 @@ pub(crate) use object::{
 };
 pub(crate) use redis::{
     concern::{Concern, has_redis_below},
+    ends::{Ends, LooseEnd},
     operator,
     relevant::left_alone,
-    stand_in::{complete_with_runtimes, provisioners::gives_disks, values::words},
+    stand_in::{
+        complete_with_runtimes, configuration::take_known_values, makers::Maker, provisioners::gives_disks, references::Reference,
+        values::words,
+    },
     tags::Readable,
     untested::{Untested, partly_unknown, unknowable},
 };
@@ -37,7 +41,7 @@ pub(crate) use render::{
     kustomization::neighbourhood,
     options::LoadOptions,
     release::{
-        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, POLICIES, Proven, Releases, SECOND_DOCUMENT, Searches,
+        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, POLICIES, Proven, Releases, Removal, SECOND_DOCUMENT, Searches,
         is_chart_reference,
     },
     sources::sources,

@@ -4,7 +4,7 @@ use super::{
     Style,
     diagnostic::{self, references},
     json::{SCHEMA, exit, tool},
-    style::{Paint, harmless, inert},
+    style::{Paint, harmless, inert, plural},
 };
 use crate::verdicts::{
     Ending, Exit, Reported, Standing,
@@ -12,7 +12,7 @@ use crate::verdicts::{
     survival::{Event, Fate},
 };
 use serde_json::json;
-use std::{fmt::Write as _, path::PathBuf};
+use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
 
 /// By this line a comment is found again, so that the next run replaces it.
 const MARK: &str = "<!-- redis-conformance gate -->";
@@ -30,6 +30,8 @@ const LONGEST_HEADING: usize = 300;
 
 /// So many columns are for events; a longer list has a line of its own.
 const WIDEST: usize = 40;
+/// So many rules are named of the findings that the base has too.
+const MOST_IDS: usize = 3;
 
 /// The two versions, and how a reader compares them again.
 #[derive(Clone, Debug, Default)]
@@ -58,6 +60,8 @@ pub(super) fn turned(all: &Changes, change: &Change) -> String {
     };
     let (before, after) = (label(change.before), if all.is_blocked(change) { "BLOCKED".into() } else { label(change.after) });
     match change.turn {
+        Turn::Unknown if change.is_loss() => "UNDECIDED".into(),
+        Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
         Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
         Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
         Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
@@ -86,26 +90,26 @@ struct Row {
     words: String,
     why: String,
     turn: Turn,
+    /// Positions among the findings that are shown. Empty if `why` says more.
     findings: Vec<usize>,
 }
 
 /// The rows of a Redis or a document; `is_all` if it has no other rows.
-fn rows(all: &Changes, changes: &[&Change], is_all: bool) -> Vec<Row> {
+fn rows(all: &Changes, shown: &[usize], changes: &[&Change], is_all: bool) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
-    let mut last: &[String] = &[];
     for change in changes {
         let words = turned(all, change);
-        let is_alike = change.why == last && rows.last().is_some_and(|row| row.words == words && row.findings == change.findings);
-        if let Some(row) = rows.last_mut().filter(|_| is_alike) {
-            row.what = format!("{}, {}", row.what, what(all, change));
-            continue;
-        }
+        let mut findings: Vec<usize> = change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
         let why = match change.turn {
             Turn::Gone | Turn::Better => String::new(),
+            Turn::AsBad if findings.is_empty() && !change.findings.is_empty() => String::new(),
             _ => all.worded(&change.system, &change.why.join("; ")),
         };
-        last = &change.why;
-        rows.push(Row { what: what(all, change), words, why, turn: change.turn, findings: change.findings.clone() });
+        findings.retain(|_| change.turn != Turn::Unknown || change.is_loss());
+        match rows.last_mut().filter(|row| (&row.words, &row.why, &row.findings) == (&words, &why, &findings)) {
+            Some(row) => row.what = format!("{}, {}", row.what, what(all, change)),
+            None => rows.push(Row { what: what(all, change), words, why, turn: change.turn, findings }),
+        }
     }
     if let ([row], [first, _, ..], true) = (rows.as_mut_slice(), changes, is_all)
         && matches!(first.after.or(first.before), Some(Found::Fate(_)))
@@ -154,6 +158,16 @@ fn what(all: &Changes, change: &Change) -> String {
     }
 }
 
+/// The line that counts the findings which the base has too; `None` if all are shown.
+fn old_findings(changes: &Changes, shown: &[usize]) -> Option<String> {
+    let old = changes.findings.iter().enumerate().filter(|(index, _)| shown.binary_search(index).is_err());
+    let ids: Vec<&str> = old.map(|(_, reported)| reported.finding.id.as_str()).collect();
+    let (count, ids) = (ids.len(), ids.into_iter().collect::<BTreeSet<_>>());
+    let named: Vec<&str> = ids.iter().copied().take(MOST_IDS).chain((ids.len() > MOST_IDS).then_some("…")).collect();
+    (count > 0)
+        .then(|| format!("As before the change: {} ({}). The JSON report has the details.", plural(count, "finding"), named.join(", ")))
+}
+
 /// The lines of the config file that let the change pass; `None` if it passes.
 fn accept_lines(compared: &Compared) -> Option<String> {
     let scalar = |text: &str| {
@@ -174,16 +188,17 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let mut out = String::new();
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
+    let shown = changes.findings_to_show(compared.strict);
     out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
     out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
     for (name, all) in subjects(changes) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&name)));
         let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| change.turn == Turn::Same);
-        let rows = rows(changes, &differs, same.is_empty());
+        let rows = rows(changes, &shown, &differs, same.is_empty());
         let width = rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for row in rows {
             let why = match row.why.as_str() {
-                _ if !row.findings.is_empty() && row.turn != Turn::Unknown => format!(" {}", references(&row.findings)),
+                _ if !row.findings.is_empty() => format!(" {}", references(&row.findings)),
                 "" => String::new(),
                 why => format!(": {why}"),
             };
@@ -198,7 +213,8 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, format!("as good as before: {what}")));
         }
     }
-    out.push_str(&diagnostic::all(&changes.findings, style));
+    out.push_str(&diagnostic::all(&shown.iter().map(|index| changes.findings[*index].clone()).collect::<Vec<_>>(), style));
+    out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
     let has_finding = |reason: &String| changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
     for reason in changes.undecided.iter().filter(|reason| !has_finding(reason)) {
         let _ = writeln!(out, "\n{} {}", style.paint(Paint::Odd, "not tested:"), harmless(reason));
@@ -239,24 +255,26 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
             let _ = writeln!(out, "\n**Accepted** for {}: {}, because: {}", plain(&finding.subject), plain(&finding.id), plain(reason));
         }
     }
+    let shown = changes.findings_to_show(compared.strict);
     let differs: Vec<&Change> = changes.changes.iter().filter(|change| change.turn != Turn::Same).collect();
     if !differs.is_empty() {
         out.push_str("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n");
     }
     for (name, all) in subjects(changes) {
         let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| change.turn == Turn::Same);
-        for (index, row) in rows(changes, &differs, same.is_empty()).into_iter().enumerate() {
+        for (index, row) in rows(changes, &shown, &differs, same.is_empty()).into_iter().enumerate() {
             let name = if index == 0 { plain(&name) } else { String::new() };
             let words = plain(&row.words);
             let words = if row.turn == Turn::Worse { format!("**{words}**") } else { words };
             let _ = writeln!(out, "| {name} | {} | {words} | {} |", plain(&row.what), plain(&row.why));
         }
     }
-    if !changes.findings.is_empty() {
+    if !shown.is_empty() {
         out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
-        out.extend(changes.findings.iter().map(|reported| format!("* {}\n", plain(&reported.finding.to_string()))));
+        out.extend(shown.iter().map(|index| format!("* {}\n", plain(&changes.findings[*index].finding.to_string()))));
         out.push_str("\n</details>\n");
     }
+    out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", plain(&line))));
     let same = changes.turned(&[Turn::Same]).count();
     if same > 0 {
         let _ = writeln!(out, "\nAs good as before: {same} {}.", if same == 1 { "other result" } else { "other results" });
@@ -337,6 +355,7 @@ mod tests {
     use super::*;
     use crate::verdicts::{
         Outcome, ScenarioResult, Verdict,
+        finding::Severity,
         survival::{Event, Fate, Survival},
     };
 
@@ -398,6 +417,24 @@ HEAD (89abcde) compared with main (1234567)
 violated (exit 1): worse than before: StatefulSet shop/redis
 ";
         assert_eq!(text(&compared(), &Style::PLAIN), expected);
+    }
+
+    #[test]
+    fn what_was_bad_before_is_counted_unless_it_fails() {
+        let verdict = |more: Option<&str>| {
+            let lost = Survival::sample(Event::PodDeleted, Fate::Loses, None).with("no-volume", Severity::Warning, "It has no volume.");
+            Verdict::of_events([more.into_iter().fold(lost, |survival, id| survival.with(id, Severity::Warning, "It has no limit."))])
+        };
+        let mut compared = Compared::default();
+        compared.changes.add("k8s", &verdict(None), &verdict(Some("no-limit")));
+        for report in [text, markdown].map(|format| format(&compared, &Style::PLAIN)) {
+            assert!(report.contains("As before the change: 1 finding (no-volume).") && report.contains("It has no limit."), "{report}");
+        }
+        let report = text(&compared, &Style::PLAIN);
+        assert!(!report.contains("It has no volume.") && report.contains("[1] warning[no-limit]") && !report.contains("[2]"), "{report}");
+        assert!(json(&compared, &Style::PLAIN).contains("It has no volume."));
+        compared.strict = true;
+        assert!(text(&compared, &Style::PLAIN).contains("It has no volume."));
     }
 
     #[test]

@@ -10,12 +10,14 @@ use crate::{
         Event,
         observation::{Attempt, Observation, Reach, Upgrade},
     },
+    verdicts::rule_ids::WORKLOAD_NOT_RESTARTED,
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "workload-not-restarted",
-    explanation: "A container reads its variables once, at its start. A changed Secret or ConfigMap restarts no pod, so Redis and its \
-        clients can end up with different passwords. A chart makes a new random password at each upgrade, unless it looks the old one up.",
+    id: WORKLOAD_NOT_RESTARTED,
+    explanation: "A container reads its variables once, at its start. A changed Secret or ConfigMap restarts no pod, so a new \
+        setting has no effect, and Redis and its clients can end up with different passwords. \
+        A chart makes a new random password at each upgrade, unless it looks the old one up.",
     fix: "Restart Redis and its clients together: put a checksum of the Secret or ConfigMap into the annotations of each pod template. \
         If a chart generates the password, set a fixed one or keep it with `lookup`.",
     ..Rule::UNKNOWN

@@ -4,7 +4,14 @@
 pub(crate) const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
 pub(crate) const APPENDFSYNC_NO: &str = "appendfsync-no";
 pub(crate) const CAUSE_UNKNOWN: &str = "cause-unknown";
+pub(crate) const CLIENT_LEAVES_DATA: &str = "client-leaves-data";
+pub(crate) const COMPOSE_NO_RESTART_POLICY: &str = "compose-no-restart-policy";
+pub(crate) const FLUX_VARIABLE_UNSET: &str = "flux-variable-unset";
 pub(crate) const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
+pub(crate) const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
 pub(crate) const PODS_OVERLAP: &str = "pods-overlap";
+pub(crate) const REFERENCE_MISSING: &str = "reference-missing";
 pub(crate) const VOLUME_REPLACED: &str = "volume-replaced";
+pub(crate) const WAY_CLOSED: &str = "way-closed";
 pub(crate) const WORKER_NOT_TESTED: &str = "worker-not-tested";
+pub(crate) const WORKLOAD_NOT_RESTARTED: &str = "workload-not-restarted";

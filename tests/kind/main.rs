@@ -9,6 +9,7 @@ mod built;
 mod cluster;
 mod documents;
 mod existing;
+mod helm;
 mod killed;
 mod measures;
 #[path = "../support/official.rs"]
@@ -46,6 +47,7 @@ const ALL: &[Test] = &[
     ("on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken", Own(alone::keeps_its_node)),
     ("on_kind::a_stuck_worker_is_found", Own(alone::finds_a_stuck_worker)),
     ("on_kind::an_application_that_was_built_here_runs", Own(alone::runs_a_built_application)),
+    ("on_kind::helm_deletes_a_moved_claim_where_gate_says_so", Own(helm::moves_a_claim)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),
     ("on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for", Common(existing::is_used)),
     ("on_kind::an_existing_namespace_is_left_as_it_was", Common(existing::is_lent_a_namespace)),

@@ -1,16 +1,25 @@
 //! Runs the sets that differ, repeats what may be a race, and applies what the change accepts.
 
-use super::{request::Request, set::Set, tried::Runs, uses::Uses, version::Version};
+use super::{loss::Loss, request::Request, set::Set, tried::Runs, uses::Uses, version::Version};
 use crate::{
     config_file::Config,
-    manifest::{Roles, normal},
+    manifest::{
+        Object, Roles, normal,
+        roles::{ContainerId, Redis},
+    },
+    rules::{Category, category},
     scenario::{
         problem::Problem,
         protocol::{Remark, RemarkKind, Results},
         selection::Choice,
     },
     survival::{Event, Fate, run::unmet_need},
-    verdicts::change::{Change, Changes, Found, Turn, VOLUME_REPLACED},
+    verdicts::{
+        Outcome, Reported, Standing, Verdict,
+        change::{Change, Changes, Found, Turn},
+        finding::{Finding, Severity},
+        rule_ids::{WAY_CLOSED, WORKLOAD_NOT_RESTARTED},
+    },
 };
 use std::path::Path;
 
@@ -21,12 +30,19 @@ const REPEATS: usize = 2;
 pub(super) async fn judge(
     versions: &[Version; 2],
     configs: &[Config; 2],
-    sets: &[Set],
+    sets: Vec<Set>,
     asked: &Request<'_>,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
+    let is_stopped =
+        |set: &Set| set.losses.iter().any(|loss| loss.stops_redis && reason(configs, &loss.finding.id, Some(&set.name)).is_none());
+    let (sets, without_run): (Vec<Set>, Vec<Set>) = sets.into_iter().partition(|set| set.has_other_content() && !is_stopped(set));
+    if !sets.is_empty() {
+        let names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
+        (asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
+    }
     let runs = Runs { versions, configs, asked, guarantees: &asked.what.guarantees, events: asked.events, is_repeat: false };
-    for (set, verdicts) in sets.iter().zip(runs.all(sets).await?) {
+    for (set, verdicts) in sets.iter().zip(runs.all(&sets).await?) {
         add_remarks(set, &verdicts, changes);
         compare(set, configs, verdicts, changes);
         add_uses(set, configs, changes);
@@ -35,7 +51,8 @@ pub(super) async fn judge(
         }
     }
     changes.accept(|id, path| reason(configs, id, path));
-    repeat_races(&runs, sets, changes).await?;
+    repeat_races(&runs, &sets, changes).await?;
+    sets.iter().chain(&without_run).for_each(|set| add_losses(set, configs, changes));
     let to_accept: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
     let stale = configs[1].accept.iter().filter(|entry| configs[0].accept.contains(entry) && to_accept.contains(&entry.finding.as_str()));
     let stale: Vec<String> =
@@ -52,12 +69,92 @@ fn reason([old, new]: &[Config; 2], id: &str, manifests: Option<&str>) -> Option
 }
 
 fn compare(set: &Set, configs: &[Config; 2], results: [Results; 3], changes: &mut Changes) {
-    let [before, mut after, mut upgrade] = results.map(Results::into_verdict);
+    let [mut before, mut after, mut upgrade] = results.map(Results::into_verdict);
+    let followed = followed(set);
+    rename(&mut before, &followed);
     for verdict in [&mut after, &mut upgrade] {
         verdict.accept(|id| reason(configs, id, Some(&set.name)));
     }
+    let unpromised = without_volume(set, configs, &followed);
+    [&mut before, &mut after, &mut upgrade].into_iter().for_each(|verdict| excuse_losses(verdict, &unpromised));
     changes.add(&set.name, &before, &after);
     changes.add_upgrade(&set.name, &before, &upgrade);
+    let fails = |index: &usize| {
+        let finding = &changes.findings[*index].finding;
+        finding.severity > Severity::Warning || category(&finding.id) == Category::Client
+    };
+    for change in changes.changes.iter_mut().filter(|change| change.system == set.name && unpromised.contains(&change.subject)) {
+        if change.turn == Turn::Worse && change.after == Some(Found::Fate(Fate::Loses)) && !change.findings.iter().any(fails) {
+            change.turn = Turn::Same;
+        }
+    }
+}
+
+/// Each Redis that both versions have.
+fn followed(set: &Set) -> Vec<[Redis; 2]> {
+    let [Some(old), Some(new)] = set.states.each_ref().map(|state| Some(Roles::of(&state.as_ref()?.needed))) else { return Vec::new() };
+    old.counterparts(&new).into_iter().zip(&new.redis).filter_map(|(index, now)| Some([old.redis[index?].clone(), now.clone()])).collect()
+}
+
+/// Gives each Redis of the base the names that it has after the change.
+fn rename(before: &mut Verdict, followed: &[[Redis; 2]]) {
+    for survival in before.scenarios.iter_mut().filter_map(|scenario| scenario.survival.as_deref_mut()) {
+        let is_it = |id: &ContainerId| id.workload.to_string() == survival.redis && id.name == survival.container;
+        let Some([_, new]) = followed.iter().find(|[old, _]| is_it(&old.server.id)) else { continue };
+        let name = new.server.id.workload.to_string();
+        for finding in survival.details.findings.iter_mut().filter(|finding| finding.subject == survival.redis) {
+            finding.subject.clone_from(&name);
+        }
+        (survival.redis, survival.container) = (name, new.server.id.name.clone());
+    }
+}
+
+/// The Compose services that have no stated use and, in both versions, at most an anonymous volume. `down` loses their data.
+fn without_volume(set: &Set, configs: &[Config; 2], followed: &[[Redis; 2]]) -> Vec<String> {
+    let is_of_compose = set.states.iter().flatten().all(|state| state.needed.objects.iter().any(Object::is_of_compose));
+    let promises_nothing = |redis: &Redis| {
+        !redis.data.volume.outlives_the_pod() && configs.iter().all(|config| config.stated_use(&redis.server.id.workload).is_none())
+    };
+    let all = followed.iter().filter(|both| is_of_compose && both.iter().all(promises_nothing));
+    all.map(|[_, new]| new.server.id.workload.to_string()).collect()
+}
+
+/// Makes warnings of the errors that only say that these Redis lose data.
+fn excuse_losses(verdict: &mut Verdict, redis: &[String]) {
+    for scenario in verdict.scenarios.iter_mut().filter(|scenario| scenario.outcome.standing() != Standing::Broken) {
+        let Some(survival) = scenario.survival.as_deref_mut().filter(|survival| redis.contains(&survival.redis)) else { continue };
+        let is_of_data =
+            |finding: &Finding| matches!(category(&finding.id), Category::NoVolume | Category::NoAppendOnlyFile | Category::DataLeftBehind);
+        let mut errors: Vec<&mut Finding> = survival.details.findings.iter_mut().filter(|one| one.severity > Severity::Warning).collect();
+        if !errors.is_empty() && errors.iter().all(|finding| is_of_data(finding)) {
+            errors.iter_mut().for_each(|finding| finding.severity = Severity::Warning);
+            scenario.outcome = Outcome::Passed;
+        }
+    }
+}
+
+/// Adds what the change takes away, unless a run has reported the same.
+fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
+    let Some(state) = &set.states[1] else { return };
+    let of_runs = changes.findings.iter().enumerate().filter(|(index, _)| !changes.is_old(*index));
+    let of_runs: Vec<Finding> =
+        of_runs.filter(|(_, one)| normal(one.system.as_ref()) == normal(set.name.as_ref())).map(|(_, one)| one.finding.clone()).collect();
+    for Loss { finding, .. } in &set.losses {
+        let says_it = |other: &Finding| {
+            let is_as_severe = other.severity >= finding.severity || other.accepted.is_some();
+            // A client that fails in a run shows what follows from these.
+            let is_effect = match finding.id.as_str() {
+                WAY_CLOSED => category(&other.id) == Category::Client,
+                id => id == WORKLOAD_NOT_RESTARTED && other.id == id,
+            };
+            other.has_cause_of(finding) && is_as_severe || is_effect && other.severity == Severity::Error
+        };
+        if !of_runs.iter().any(says_it) {
+            let finding = Finding { accepted: reason(configs, &finding.id, Some(&set.name)), ..finding.clone() };
+            let (of_compose, names) = (state.needed.objects.iter().any(Object::is_of_compose), state.applications.names.clone());
+            changes.add_loss(Reported { of_compose, names, ..Reported::new(finding, &set.name, None) });
+        }
+    }
 }
 
 fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut Changes) {
@@ -75,16 +172,19 @@ fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut
     changes.remarks.extend(remarks.iter().filter(is_shown).map(|remark| remark.text.clone()));
 }
 
-/// Says where a use was restated or excuses a loss, and which claims matter for it.
+/// Says where a use was restated or excuses a loss.
 fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
     let uses = Uses::of(set, configs);
-    if reason(configs, VOLUME_REPLACED, Some(&set.name)).is_none() {
-        changes.undecided.extend(set.claims_at_risk(&uses.caches));
-    }
+    let unpromised = without_volume(set, configs, &followed(set));
     let excused =
         changes.turned(&[Turn::Same]).filter(|change| change.system == set.name && change.after == Some(Found::Fate(Fate::Loses)));
     let excused = excused.map(|change| {
-        format!("{} loses writes, which passes because it is a stated cache, or all its clients use it as one", change.subject)
+        let why = if unpromised.contains(&change.subject) {
+            "it had no named volume before either"
+        } else {
+            "it is a stated cache, or all its clients use it as one"
+        };
+        format!("{} loses writes, which passes because {why}", change.subject)
     });
     let remarks: Vec<String> = excused.map(|text| changes.worded(&set.name, &text)).collect();
     changes.remarks.extend(remarks);

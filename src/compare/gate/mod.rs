@@ -7,15 +7,17 @@ mod digest;
 mod gaps;
 mod judge;
 mod limits;
+mod loss;
 mod moved;
 mod past;
-mod pruned;
+mod provides;
 mod releases;
 mod request;
 mod set;
 mod sets;
 mod side;
 mod state;
+mod stock;
 mod summary;
 mod tried;
 mod unread;
@@ -141,11 +143,8 @@ fn test(
     let sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
     untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
-    let (names, configs) = (sets.iter().map(|set| set.name.as_str()).collect::<Vec<_>>(), [old, new]);
-    if !names.is_empty() {
-        (asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
-    }
-    let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));
+    let configs = [old, new];
+    let judging = Box::pin(judge::judge(&versions, &configs, sets, asked, changes));
     runtime.block_on(cancel.run_until_cancelled(judging)).ok_or_else(Problem::interrupted)??;
     changes.remarks.sort();
     changes.remarks.dedup();

@@ -4,9 +4,10 @@ use super::{
     diff::{Diff, differing},
     moved::first_overlays,
     side::Side,
+    stock::Stock,
 };
 use crate::{
-    manifest::{Listed, Object, POLICIES, Roles, has_redis_below, is_built_in, mentions_redis},
+    manifest::{Listed, Object, ObjectKey, POLICIES, Roles, has_redis_below, is_built_in, mentions_redis},
     scenario::problem::Problem,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,10 +56,24 @@ fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
     rendered.chain(side.graph.releases.iter().map(|one| (None, one.clone()))).collect()
 }
 
-/// The releases whose declarations or files differ.
+/// The name of each written release, with the declaration and the cluster of each release that applies it.
+fn nested(side: &mut Side<'_>) -> Result<BTreeSet<(String, ObjectKey, String)>, Problem> {
+    side.version.enter()?;
+    let (written, mut all): (Vec<Listed>, _) = (side.graph.releases.iter().cloned().collect(), BTreeSet::new());
+    for above in written.iter().filter(|release| release.is_folder) {
+        let files = side.graph.of_release(above).files;
+        let within = written.iter().filter(|release| files.contains(&*release.file));
+        all.extend(within.map(|release| (release.name.clone(), above.owner.key.clone(), above.owner.cluster.clone())));
+    }
+    Ok(all)
+}
+
+/// The releases whose declarations or files differ, or that another release applies.
 fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<Names, Problem> {
     let all = sides.each_ref().map(listed);
     let mut names: Names = all[0].symmetric_difference(&all[1]).map(|(_, release)| release.name.clone()).collect();
+    let (old, new) = (nested(&mut sides[0])?, nested(&mut sides[1])?);
+    names.extend(old.difference(&new).map(|(name, ..)| name.clone()));
     for (side, releases) in sides.iter_mut().zip(all) {
         side.version.enter()?;
         for (_, release) in releases {
@@ -75,7 +90,8 @@ fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Resul
     if unrendered(sides, selected).is_empty() {
         return Ok(names);
     }
-    let changed = changed_objects(sides, diff);
+    let mut changed = changed_objects(sides, diff);
+    changed.extend(deleted_holders(sides)?);
     for side in sides.iter_mut().filter(|_| !changed.is_empty()) {
         side.version.enter()?;
         for (_, release) in listed(side) {
@@ -107,6 +123,24 @@ struct Changed {
     text: String,
     /// A Redis that is rendered already needs it.
     is_beside_redis: bool,
+}
+
+/// The claims and namespaces that their tool deletes, although they may be equal.
+fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Result<Vec<Changed>, Problem> {
+    let names: Vec<String> = sides[0].releases().filter(|(_, all)| !all.declared.is_empty()).map(|(name, _)| name.clone()).collect();
+    let mut all = Vec::new();
+    for name in &names {
+        let mut stocks = Vec::new();
+        for side in sides.iter_mut() {
+            side.version.enter()?;
+            let rendered = side.rendered.get(name).and_then(|rendered| rendered.as_ref().ok().cloned());
+            stocks.extend(rendered.map(|rendered| Stock::of(side, &rendered)));
+        }
+        let [old, new] = &stocks[..] else { continue };
+        let deleted = old.holders().filter(|object| old.removal(new, object, new.find(&object.key())).is_some());
+        all.extend(deleted.map(|object| Changed { object: object.clone(), text: String::new(), is_beside_redis: false }));
+    }
+    Ok(all)
 }
 
 /// Those of the deployments with releases. A folder that names no Redis is not rendered until a Redis needs it, so its files count too.

@@ -2,12 +2,10 @@
 
 use super::{
     gaps::Gap,
+    loss::Loss,
     state::{State, claims},
 };
-use crate::{
-    manifest::{Object, ObjectKey, compose::in_compose_words},
-    verdicts::change::UNLESS_MIGRATED,
-};
+use crate::manifest::ObjectKey;
 use std::{collections::BTreeSet, path::PathBuf};
 
 #[derive(Debug, Default)]
@@ -24,8 +22,8 @@ pub(super) struct Set {
     pub(super) is_unpaired: bool,
     /// It is a kustomization or has releases, so files can drop out of it and stay where they are.
     pub(super) applies_others: bool,
-    /// The Redis workloads whose claims a deployment tool would delete or leave behind even if their objects are equal, each with the reason.
-    pub(super) pruned: Vec<(ObjectKey, String)>,
+    /// What the change takes away, even if the objects are equal.
+    pub(super) losses: Vec<Loss>,
 }
 
 impl Set {
@@ -48,9 +46,14 @@ impl Set {
         self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content))
     }
 
-    pub(super) fn differs(&self) -> bool {
+    /// Whether a run may show a difference.
+    pub(super) fn has_other_content(&self) -> bool {
         let [before, after] = self.contents();
-        before != after || !self.pruned.is_empty()
+        before != after
+    }
+
+    pub(super) fn differs(&self) -> bool {
+        self.has_other_content() || !self.losses.is_empty()
     }
 
     /// The workloads that are evident caches in both versions, and whose claims or snapshots the change alters.
@@ -61,37 +64,6 @@ impl Set {
             new.is_some() && old != new
         };
         before.evident_caches.keys().filter(|key| differs(key)).cloned().collect()
-    }
-
-    /// A sentence for each claim that Redis no longer mounts, or that a deployment tool would delete. The `caches` may drop theirs.
-    pub(super) fn claims_at_risk(&self, caches: &[ObjectKey]) -> Vec<String> {
-        let [Some(before), Some(after)] = &self.states else { return Vec::new() };
-        let of_caches: Vec<String> = caches.iter().flat_map(|key| claims(&before.needed, key)).collect();
-        let left = before.claims.difference(&after.claims).filter(|claim| !of_caches.contains(claim));
-        let left = left.map(|claim| format!("Redis in {} no longer mounts the {claim}: what is on it stays behind", self.name));
-        let is_deleted = |old: &&Object| {
-            let annotation = |object: &Object, name: &str| object.json["metadata"]["annotations"][name].to_string();
-            let is_used = match old.kind() {
-                "Namespace" => after.needed.workloads().any(|workload| workload.object.namespace() == old.name()),
-                _ => after.missing.contains(&old.key()),
-            };
-            let is_recreated = |object: &Object| {
-                ["Force=true", "Replace=true"].iter().all(|option| annotation(object, "argocd.argoproj.io/sync-options").contains(*option))
-            };
-            match after.needed.get(&old.key()) {
-                Some(new) => annotation(new, "helm.sh/hook").contains("upgrade") || is_recreated(new) && !is_recreated(old),
-                None => is_used && !before.protected.contains(&old.key()),
-            }
-        };
-        let deleted = before.needed.of_kind("PersistentVolumeClaim").chain(before.needed.of_kind("Namespace")).filter(is_deleted);
-        let deleted = deleted.map(|old| format!("Helm or a pruning apply would delete {}, which has the data of {}", old.key(), self.name));
-        let is_of_compose = after.needed.objects.iter().any(Object::is_of_compose);
-        let pruned = self.pruned.iter().filter(|(redis, _)| !caches.contains(redis));
-        left.chain(deleted)
-            .chain(pruned.map(|(redis, reason)| format!("{reason}, which loses the data of {redis} in {}", self.name)))
-            .map(|text| if is_of_compose { in_compose_words(&text) } else { text })
-            .map(|text| text + UNLESS_MIGRATED)
-            .collect()
     }
 
     /// The images that the change brings into a set that existed before.

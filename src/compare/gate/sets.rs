@@ -5,7 +5,7 @@ use super::{
     diff::Diff,
     gaps::{self, Gap},
     moved::{pair_overlays, paired},
-    pruned, releases,
+    provides, releases,
     request::Request,
     set::Set,
     side::Side,
@@ -61,9 +61,7 @@ pub(super) async fn sets(
     pair_overlays(&mut sets, &sides);
     // Files that are only grouped in another way, or that another deployment has taken over or left behind.
     sets.retain(|set| set.exists(0) == set.exists(1) || !set.is_unpaired || set.sources.iter().any(|file| diff.changes(file)));
-    for set in &mut sets {
-        set.pruned = pruned::of(set, &sides[1], &diff);
-    }
+    provides::compare(&mut sets, &mut sides, &diff)?;
     for set in &sets {
         gaps::compare(&set.name, &set.gaps, &sides, changes);
         changes.undecided.extend(unseen(set, &sets, &sides, &diff));
@@ -116,7 +114,6 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
             set.gaps[index].push(Gap::of_unreadable(side, name, problem, shows_redis));
         }
     }
-    pruned::ignore_skipped_namespaces(&mut set, &sides[1], name);
     Ok(set)
 }
 
@@ -134,9 +131,10 @@ fn is_out_of_sight(side: &Side<'_>, name: &str) -> bool {
 fn without_copies(mut sets: Vec<Set>) -> Vec<Set> {
     sets.retain(|set| set.states.iter().any(Option::is_some));
     let is_copy_of = |set: &Set, other: &Set| {
-        (1..set.sources.len()).contains(&other.sources.len()) && other.contents() == set.contents() && other.sources.is_subset(&set.sources)
+        let is_below = (1..set.sources.len()).contains(&other.sources.len()) && other.sources.is_subset(&set.sources);
+        is_below && other.contents() == set.contents() && set.losses.iter().all(|loss| other.losses.contains(loss))
     };
-    let is_copy = |set: &Set| set.differs() && set.pruned.is_empty() && sets.iter().any(|other| is_copy_of(set, other));
+    let is_copy = |set: &Set| set.differs() && sets.iter().any(|other| is_copy_of(set, other));
     let mut copies = sets.iter().map(is_copy).collect::<Vec<_>>().into_iter();
     sets.retain(|_| copies.next() == Some(false));
     sets
@@ -157,6 +155,10 @@ fn unseen(set: &Set, sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff) -> Vec<St
                 state.needed.replaced_definitions(&key).filter(|(place, _)| is_in_file(place) && state.needed.get(&key).is_some());
             all.extend(replaced.map(|(place, words)| format!("{place}: {words}; name the folder of each, and both are tested")));
         }
+    }
+    if let [Some(old), Some(new)] = set.states.each_ref().map(|state| state.as_ref()?.rendered.subject.releases()) {
+        let lacking = new.stand_ins.iter().filter(|(name, _)| !old.stand_ins.contains_key(*name));
+        all.extend(lacking.map(|(name, place)| format!("{place}: the change lacks {name}, and the base does not; supply it again")));
     }
     let builds = set.states.each_ref().map(|state| {
         let objects = state.iter().flat_map(|state| &state.needed.objects);

@@ -35,7 +35,7 @@ pub(super) struct Side<'a> {
     pub(super) rendered: BTreeMap<String, Result<Rendered, Problem>>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) struct Rendered {
     pub(super) subject: Arc<Subject>,
     pub(super) set: Arc<ManifestSet>,

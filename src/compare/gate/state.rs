@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     manifest::{
-        ManifestSet, Object, ObjectKey, Owned, Place, Releases, Roles, Workload,
+        ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
         applications::Applications,
         compose,
         inventory::{Candidate, Kind},
@@ -58,11 +58,9 @@ pub(super) struct State {
     pub(super) missing: BTreeSet<ObjectKey>,
     /// What Redis needs as an upgrade applies it, if that differs.
     pub(super) upgraded: Option<ManifestSet>,
-    /// The identity and namespace of each declaration of a release.
-    pub(super) releases: BTreeSet<(String, String)>,
-    pub(super) owned: Vec<Owned>,
-    /// The claims and namespaces that their deployment tool does not prune.
-    pub(super) protected: BTreeSet<ObjectKey>,
+    /// All its objects, and its releases.
+    pub(super) rendered: Rendered,
+    pub(super) applications: Arc<Applications>,
 }
 
 /// All that a cached verdict depends on. Its findings point to lines.
@@ -98,7 +96,8 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
 
 impl State {
     /// `None` without a Redis that can run on the target.
-    pub(super) async fn of(side: &Side<'_>, Rendered { subject, set: whole }: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
+    pub(super) async fn of(side: &Side<'_>, rendered: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
+        let Rendered { subject, set: whole } = rendered;
         let (System { name, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
         let roles = Roles::of(whole);
         let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(whole)).collect();
@@ -153,13 +152,11 @@ impl State {
         let paths: Vec<String> = candidate.map_or(subject.paths(), |candidate| candidate.paths.as_slice()).iter().map(text).collect();
         let with = candidate.map(|candidate| candidate.with.clone()).unwrap_or_default();
         let caches = roles.redis.iter().filter(|one| applications.evident_cache(one).is_some());
-        let declared = subject.releases().into_iter().flat_map(|all| &all.declared);
         Some(Self {
             evident_caches: caches.map(|one| (one.server.id.workload.clone(), !one.server.config.saves().is_empty())).collect(),
             upgraded,
-            releases: declared.map(|one| (one.identity.clone(), one.namespace.clone())).collect(),
-            owned: subject.releases().map(|all| all.owned.clone()).unwrap_or_default(),
-            protected: needed.set.objects.iter().filter(|one| one.is_protected_from_pruning(subject.releases())).map(Object::key).collect(),
+            rendered: rendered.clone(),
+            applications: Arc::clone(&applications),
             name: candidate.and(paths.last()).unwrap_or(name).clone(),
             runs_alone: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose),
             paths,

@@ -3,7 +3,7 @@
 use super::{set::Set, side::Side, state::State};
 use crate::{
     base::redact::Redactor,
-    manifest::{Difference, ManifestSet, Object, pointer},
+    manifest::{Difference, Index, ManifestSet, Object, compose::CONTAINER_LAYER, pointer},
     scenario::problem::Problem,
 };
 use serde_json::Value;
@@ -33,7 +33,7 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
 
 /// The lines that reports begin with.
 pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
-    let (redactor, sets) = (Redactor::default(), sets.iter().filter(|set| set.differs()).collect::<Vec<_>>());
+    let (redactor, sets) = (Redactor::default(), sets.iter().filter(|set| set.has_other_content()).collect::<Vec<_>>());
     for side in sides.iter().filter(|_| !sets.is_empty()) {
         side.version.enter()?;
         side.releases().for_each(|(_, releases)| releases.teach_secrets(&redactor));
@@ -61,11 +61,12 @@ fn lines(set: &Set, redactor: &Redactor) -> Vec<String> {
         objects.map(|object| format!("{} is {what}", object.subject())).collect()
     };
     let mut lines: Vec<String> = match &set.states {
-        [Some(old), Some(new)] => differences(&old.needed, &new.needed, &|object| new.redis.contains(&object.key().to_string()), redactor),
+        [Some(old), Some(new)] => {
+            differences(&compared(old, new), &compared(new, old), &|object| new.redis.contains(&object.key().to_string()), redactor)
+        }
         [Some(old), None] => servers(old, if set.gaps[1].is_empty() { "removed" } else { "no longer rendered; see what was not tested" }),
         [None, new] => new.iter().flat_map(|new| servers(new, "added")).collect(),
     };
-    lines.extend(set.pruned.iter().map(|(_, reason)| reason.clone()));
     lines.dedup();
     if lines.is_empty() {
         lines.push("the same objects, with other clients, upgrade steps, guarantees or settings of the config file".into());
@@ -76,11 +77,19 @@ fn lines(set: &Set, redactor: &Redactor) -> Vec<String> {
     lines
 }
 
+/// What Redis needs in this version, and what else this version has of that which it needs in the other.
+fn compared(own: &State, other: &State) -> ManifestSet {
+    let (mut set, all) = (own.needed.clone(), Index::of(&own.rendered.set));
+    let only_other = other.needed.objects.iter().map(Object::key).filter(|key| own.needed.get(key).is_none());
+    set.objects.extend(only_other.filter_map(|key| all.get(&key).cloned()));
+    set
+}
+
 /// `None` for an object that stands for nothing in a Compose file.
 fn subject(object: &Object, is_of_compose: bool) -> Option<String> {
     match object.kind() {
         _ if !is_of_compose || object.is_of_compose() => Some(object.subject()),
-        "PersistentVolumeClaim" => Some(format!("volume {}", object.name())),
+        "PersistentVolumeClaim" => Some(format!("volume {}", object.written_name())),
         "ConfigMap" | "Secret" => Some("a mounted file".into()),
         _ => None,
     }
@@ -120,7 +129,12 @@ fn differences(old: &ManifestSet, new: &ManifestSet, is_redis: &dyn Fn(&Object) 
         };
         Some((rank, format!("{}: {field}{what}", subject(object, is_of_compose)?)))
     };
-    let mut lines: Vec<_> = old.differences(new).into_iter().filter_map(line).collect();
+    // The folder of a namespace is not always rendered, and the volume that an image declares is in no file.
+    let is_written = |one: &Difference| {
+        let is_of_image = [&one.before, &one.after].into_iter().flatten().any(|value| value == CONTAINER_LAYER);
+        !(is_of_image || one.key.kind == "Namespace" && one.pointer.is_empty())
+    };
+    let mut lines: Vec<_> = old.differences(new).into_iter().filter(is_written).filter_map(line).collect();
     lines.sort_by_key(|(rank, _)| *rank);
     let mut seen = BTreeSet::new();
     lines.into_iter().map(|(_, line)| line).filter(|line| seen.insert(line.clone())).collect()

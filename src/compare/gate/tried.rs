@@ -67,9 +67,9 @@ impl Runs<'_> {
         Options { flags, comparison }
     }
 
-    /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it.
+    /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it, and the trust decides what may run.
     fn key(&self, side: usize, content: impl Hash, options: &Options) -> String {
-        past::key((content, &self.configs[side].limits, options))
+        past::key((content, &self.configs[side].limits, options, self.asked.trust_change, self.asked.variables))
     }
 
     fn cached(&self, key: &str) -> Option<Results> {

@@ -1,7 +1,12 @@
 //! The connections during an upgrade. A container reads its variables once, so a workload that is not restarted keeps the old ones.
 
 use super::{Applications, Connection, Dial, Login, connection::Outdated};
-use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Source, Workload, object::json, redis::roles::Variable};
+use crate::manifest::{
+    Index, ManifestSet, Object, ObjectKey, Roles, Source, Workload,
+    object::json,
+    redis::roles::{Redis, Variable},
+    render::compose::Names,
+};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The names of the ConfigMaps and Secrets that differ.
@@ -54,7 +59,13 @@ impl Connection {
 impl Dial {
     fn has_settings_of(&self, other: &Self) -> bool {
         (&self.hosts, &self.via, self.database, self.tls, &self.login)
-            == (&other.hosts, &other.via, other.database, other.tls, &other.login)
+            == (&other.hosts, &other.via, other.database, other.tls, &other.login_towards(self))
+    }
+
+    /// Its login for the Redis of the `new` dial. A password that only one version shows is taken to be the same in both.
+    fn login_towards(&self, new: &Self) -> Login {
+        let is_unknown = self.login == Login::Ours || new.login == Login::Ours && self.login != Login::Anonymous;
+        if is_unknown { new.login.clone() } else { self.login.clone() }
     }
 }
 
@@ -62,12 +73,15 @@ impl Applications {
     /// Those of the `new` set, with a further connection wherever one end may still have the `old` settings.
     pub(crate) fn of_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
         let (before, mut after, running) = (Self::of_set(old), Self::of_set(new), not_restarted(old, new));
-        let outdated = [after.of_old_clients(&before, &running), after.to_old_redis(&before, &running, new)].concat();
+        let outdated = [after.of_old_clients(&before, &running), after.to_old_redis(&before, &running, [old, new])].concat();
         for connection in outdated {
             for redis in &connection.redis {
                 after.by_redis.entry(redis.clone()).or_default().push(after.connections.len());
             }
             after.connections.push(connection);
+        }
+        if !before.names.is_empty() {
+            after.names = Names::of(&ManifestSet { objects: [&old.objects[..], &new.objects[..]].concat(), remarks: Vec::new() });
         }
         after.passwords.extend(before.passwords);
         after
@@ -95,7 +109,12 @@ impl Applications {
                 workload: workload.object.key(),
                 place: workload.object.place_of(workload.template),
                 address: old.address.clone(),
-                dial: Some(Dial { server: new_dial.server.clone(), pod: new_dial.pod.clone(), ..dial.clone() }),
+                dial: Some(Dial {
+                    server: new_dial.server.clone(),
+                    pod: new_dial.pod.clone(),
+                    login: dial.login_towards(new_dial),
+                    ..dial.clone()
+                }),
                 fault: None,
                 outdated: Some(Outdated::Client),
                 clients,
@@ -107,13 +126,23 @@ impl Applications {
     }
 
     /// The connections of new pods with a login that no client had before.
-    fn to_old_redis(&self, before: &Self, running: &HashMap<String, (Workload<'_>, Source)>, set: &ManifestSet) -> Vec<Connection> {
+    fn to_old_redis(
+        &self,
+        before: &Self,
+        running: &HashMap<String, (Workload<'_>, Source)>,
+        [old, set]: [&ManifestSet; 2],
+    ) -> Vec<Connection> {
         let known: HashSet<_> = before.connections.iter().filter_map(|one| Some((&one.redis, &one.dial.as_ref()?.login))).collect();
         let has_job = set.of_kind("Job").next().is_some();
+        let is_hidden =
+            |redis: &Redis| redis.password.as_ref().is_some_and(|password| password.value.is_none() && password.source.is_some());
+        let invented: HashSet<ObjectKey> =
+            Roles::of(old).redis.into_iter().filter(is_hidden).map(|redis| redis.server.id.workload).collect();
         let early = |new: &Connection| {
             let login = &new.sound_dial()?.login;
             // A Job may create the user in the running Redis.
             let is_unknown = *login == Login::Ours || has_job && matches!(login, Login::Given { user: Some(_), .. });
+            let is_unknown = is_unknown || *login != Login::Anonymous && new.redis.iter().any(|redis| invented.contains(redis));
             let clients: Vec<String> = new.clients.iter().filter(|client| !running.contains_key(*client)).cloned().collect();
             (!is_unknown && !clients.is_empty() && !known.contains(&(&new.redis, login))).then(|| Connection {
                 clients,
@@ -169,5 +198,21 @@ spec:
         let [old, new] = [SET, &SET.replace("first", "second").replace(from, to)].map(|text| ManifestSet::parse(text, "a.yaml").unwrap());
         let found: Vec<_> = Applications::of_upgrade(&old, &new).connections.iter().filter_map(|one| one.outdated).collect();
         assert_eq!(found, expected);
+    }
+
+    #[rstest::rstest]
+    fn a_password_that_only_one_version_shows_is_no_rotation(
+        #[values(false, true)] is_new_hidden: bool,
+        #[values("web:1", "web:2")] image: &str,
+    ) {
+        let variable = "{name: REDIS_PASSWORD, valueFrom: {secretKeyRef: {name: login, key: REDIS_PASSWORD}}}";
+        let written = SET.replace("redis}], envFrom: [{secretRef: {name: login}}", &format!("redis}}, {variable}"));
+        let written = written.replace("envFrom: [{secretRef: {name: login}}", &format!("env: [{variable}"));
+        let hidden = written.split_once("---").unwrap().1;
+        let (old, new) = if is_new_hidden { (written.as_str(), hidden) } else { (hidden, written.as_str()) };
+        let [old, new] = [old, &new.replace("web:1", image)].map(|text| ManifestSet::parse(text, "a.yaml").unwrap());
+        let outdated: Vec<_> =
+            Applications::of_upgrade(&old, &new).connections.iter().map(|one| (one.dial.is_some(), one.outdated)).collect();
+        assert_eq!(outdated, [(true, None)]);
     }
 }

@@ -1,6 +1,6 @@
 //! What differs between two sets, field by field.
 
-use super::roles::ContainerId;
+use super::roles::{Redis, Volume};
 use crate::manifest::{ManifestSet, ObjectKey, Roles, object::pointer};
 use serde_json::Value;
 use std::{collections::BTreeSet, fmt};
@@ -44,22 +44,46 @@ impl ManifestSet {
 
     /// The index of the Redis in this set that becomes the one at `index` of the `new` set; `None` if that one is added.
     pub(crate) fn counterpart(&self, new: &Self, index: usize) -> Option<usize> {
-        let ids = |set| Roles::of(set).redis.into_iter().map(|redis| redis.server.id).collect::<Vec<_>>();
-        let (old, new) = (ids(self), ids(new));
-        let alike: [fn(&ContainerId, &ContainerId) -> bool; 4] = [
-            |old, new| (&old.workload, &old.name) == (&new.workload, &new.name),
-            |old, new| old.workload == new.workload,
-            |old, new| old.workload.name == new.workload.name,
-            |_, _| true,
+        *Roles::of(self).counterparts(&Roles::of(new)).get(index)?
+    }
+}
+
+type Likeness<'f> = &'f dyn Fn(&Redis, &Redis) -> bool;
+
+impl Roles {
+    /// For each `new` Redis, the index of the one that becomes it. A Redis is followed by its name, its data, its Services and its clients.
+    pub(crate) fn counterparts(&self, new: &Self) -> Vec<Option<usize>> {
+        let has_its_data = |old: &Redis, new: &Redis| match (&old.data.volume, &new.data.volume) {
+            (Volume::Claim { name, .. }, Volume::Claim { name: other, .. }) => {
+                name == other && old.server.id.workload.namespace == new.server.id.workload.namespace
+            }
+            (one @ Volume::HostPath { .. }, other) => one == other,
+            _ => false,
+        };
+        let alike: [Likeness<'_>; 7] = [
+            &|old, new| (&old.server.id.workload, &old.server.id.name) == (&new.server.id.workload, &new.server.id.name),
+            &|old, new| old.server.id.workload == new.server.id.workload,
+            &has_its_data,
+            &|old, new| old.server.id.workload.name == new.server.id.workload.name,
+            &|old, new| old.server.services.iter().any(|one| new.server.services.iter().any(|other| other.key == one.key)),
+            &|was, now| !self.settings_for(was).is_disjoint(&new.settings_for(now)),
+            &|_, _| true,
         ];
-        let mut matched: Vec<Option<usize>> = vec![None; new.len()];
+        let mut matched: Vec<Option<usize>> = vec![None; new.redis.len()];
+        let mut open: Vec<usize> = (0..self.redis.len()).collect();
         for is_alike in alike {
-            for (at, redis) in new.iter().enumerate() {
-                matched[at] =
-                    matched[at].or((0..old.len()).find(|known| !matched.contains(&Some(*known)) && is_alike(&old[*known], redis)));
+            for (found, redis) in matched.iter_mut().zip(&new.redis).filter(|(found, _)| found.is_none()) {
+                *found = open.iter().position(|old| is_alike(&self.redis[*old], redis)).map(|position| open.remove(position));
             }
         }
-        *matched.get(index)?
+        matched
+    }
+
+    /// The clients that name a Service of this Redis, each with its variable.
+    fn settings_for(&self, redis: &Redis) -> BTreeSet<(&ObjectKey, &str)> {
+        let all = self.clients.iter().flat_map(|client| client.addresses.iter().map(move |address| (&client.id.workload, address)));
+        let own = all.filter(|(_, address)| redis.server.services.iter().any(|service| service.key == address.service));
+        own.map(|(client, address)| (client, address.variable.as_str())).collect()
     }
 }
 
@@ -89,6 +113,31 @@ mod tests {
 
     fn set(text: &str) -> ManifestSet {
         ManifestSet::parse(text, "set.yaml").expect("a set")
+    }
+
+    /// A Redis, and what ties it to the `role` that it has in each version.
+    fn redis(name: &str, role: &str, tie: &str) -> String {
+        let (claim, service) = (if tie == "data" { role } else { name }, if tie == "service" { role } else { name });
+        let variable = if tie == "client" { role } else { name }.to_uppercase();
+        format!(
+            "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{
+  containers: [{{name: redis, image: redis, volumeMounts: [{{name: data, mountPath: /data}}]}}],
+  volumes: [{{name: data, persistentVolumeClaim: {{claimName: {claim}}}}}]}}}}
+---\n{{apiVersion: v1, kind: Service, metadata: {{name: {service}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: 6379}}]}}}}
+---\n{{apiVersion: v1, kind: Pod, metadata: {{name: web-{role}}}, spec: {{
+  containers: [{{name: web, image: web, env: [{{name: {variable}_URL, value: 'redis://{service}:6379'}}]}}]}}}}\n"
+        )
+    }
+
+    #[rstest::rstest]
+    #[case("data", [1, 0])]
+    #[case("service", [1, 0])]
+    #[case("client", [1, 0])]
+    #[case("nothing", [0, 1])]
+    fn a_renamed_redis_is_followed(#[case] tie: &str, #[case] expected: [usize; 2]) {
+        let old = set(&(redis("one", "jobs", tie) + &redis("two", "pages", tie)));
+        let new = set(&(redis("three", "pages", tie) + &redis("four", "jobs", tie)));
+        assert_eq!(Roles::of(&old).counterparts(&Roles::of(&new)), expected.map(Some));
     }
 
     #[test]

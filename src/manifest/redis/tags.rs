@@ -10,7 +10,7 @@ enum Product {
     Valkey,
 }
 
-/// The versions of a product from one on, until the next row.
+/// The versions of a product from one on, until the next row. The last row says nothing of later versions.
 struct Row {
     product: Product,
     since: (u32, u32),
@@ -54,6 +54,7 @@ const VERSIONS: &[Row] = &[
         14,
         "array-slice-size array-sparse-kmax array-sparse-kmin slowlog-entry-max-argc slowlog-entry-max-string-len",
     ),
+    row(Product::Redis, (8, 10), 15, ""),
     row(Product::Valkey, (7, 2), 11, ""),
     row(Product::Valkey, (9, 0), 80, ""),
     row(Product::Valkey, (9, 2), 81, ""),
@@ -101,11 +102,17 @@ impl ImageRef {
 
     /// Whether it reads the files of `old` with its default settings; `None` if the tags do not tell.
     pub(crate) fn reads_files_of(&self, old: &Self) -> Option<Readable> {
+        let is_beyond = |image: &Self, version| image.rows((u32::MAX, 0)).next_back().is_some_and(|last| last.since < version);
+        if is_beyond(self, self.versions()[0]) || is_beyond(old, old.versions()[0]) {
+            return None;
+        }
+        // A floating tag may stand for a version that the table lacks.
+        let may_be_newer = is_beyond(old, old.versions()[1]) && old.versions()[1] > self.versions()[1];
         let reader = self.rows(self.versions()[1]).next_back()?;
         let reads = |writer: &Row| writer.rdb <= reader.rdb && (writer.product == reader.product || writer.rdb <= LAST_COMMON_RDB);
         let [oldest, newest] = old.versions().map(|version| old.rows(version).next_back());
         Some(match (oldest, newest?) {
-            (_, newest) if reads(newest) => Readable::Yes,
+            (_, newest) if reads(newest) => return (!may_be_newer).then_some(Readable::Yes),
             (Some(oldest), _) if !reads(oldest) => Readable::No { rdb: oldest.rdb, is_certain: true },
             (_, newest) => Readable::No { rdb: newest.rdb, is_certain: false },
         })
@@ -151,6 +158,11 @@ mod tests {
     #[case("redis:7", "valkey/valkey:8", Some(Readable::No { rdb: 12, is_certain: false }))]
     #[case("valkey/valkey:9", "redis", Some(Readable::No { rdb: 80, is_certain: true }))]
     #[case("redis:8.6", "redis:8.2", Some(Readable::No { rdb: 13, is_certain: true }))]
+    #[case("redis:8.10", "redis:8.8", Some(Readable::No { rdb: 15, is_certain: true }))]
+    #[case("redis:8.10.1", "redis:8", Some(Readable::Yes))]
+    #[case("redis:8.12", "redis:8.10", None)]
+    #[case("redis:8.10", "redis:9", None)]
+    #[case("redis", "redis:8.10", None)]
     #[case("redis@sha256:ab", "redis:7.0", None)]
     #[case("shop/redis:8", "redis:7.0", None)]
     fn the_tags_tell_whether_the_files_are_read(#[case] old: &str, #[case] new: &str, #[case] expected: Option<Readable>) {

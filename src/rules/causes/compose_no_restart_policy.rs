@@ -4,11 +4,11 @@ use crate::{
     manifest::{Edit, Object},
     rules::{Category, Facts, Rule, explanation::Explanation},
     survival::Event,
-    verdicts::finding::Finding,
+    verdicts::{finding::Finding, rule_ids},
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "compose-no-restart-policy",
+    id: rule_ids::COMPOSE_NO_RESTART_POLICY,
     category: Category::CacheNeed,
     explanation: "After a reboot Docker starts only containers with `restart: always` or `unless-stopped`. The test starts Redis \
         anyway, to check its data.",

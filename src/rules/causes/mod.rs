@@ -11,6 +11,7 @@ mod byte_order_mark;
 mod cache_and_queue_share_redis;
 mod cache_without_eviction;
 mod claim_too_small;
+mod client_leaves_data;
 pub(super) mod clients_cannot_connect;
 mod cluster_node_loses_identity;
 mod cluster_not_formed;
@@ -30,6 +31,7 @@ mod eviction_drops_data;
 mod exporter_cannot_log_in;
 mod exposed_without_password;
 mod floating_image_tag;
+mod flux_variable_unset;
 pub(super) mod grace_period_too_short;
 mod handover_without_pause;
 mod hook_fails;
@@ -65,6 +67,8 @@ mod probe_kills_redis;
 mod protected_mode;
 mod readiness_probe_fails;
 mod ready_while_loading;
+pub(super) mod reference_missing;
+mod redis_unreachable;
 mod replica_cannot_connect;
 mod replica_cannot_log_in;
 mod replica_follows_old_master;
@@ -78,7 +82,7 @@ mod sentinel_cannot_resolve;
 mod sentinel_config_read_only;
 mod sentinel_counts_dead_peers;
 mod sentinel_knows_redis_twice;
-mod sentinel_monitors_wrong_address;
+pub(super) mod sentinel_monitors_wrong_address;
 mod sentinel_never_starts;
 mod sentinel_quorum_unreachable;
 mod sentinel_setting_refused;
@@ -97,6 +101,7 @@ pub(super) mod update_refused;
 mod variable_without_effect;
 mod volume_replaced;
 mod warning_event;
+mod way_closed;
 
 use crate::{
     manifest::roles::Redis,
@@ -104,6 +109,7 @@ use crate::{
 };
 pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
+pub(super) use replica_cannot_connect::last_error;
 
 pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE;
 pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
@@ -153,6 +159,7 @@ pub(super) const RULES: &[Rule] = &[
     sentinel_config_read_only::RULE,
     module_loaded_twice::RULE,
     hook_fails::RULE,
+    config_file_not_read::RULE,
     container_does_not_start::RULE,
     protected_mode::RULE,
     bound_to_loopback::RULE,
@@ -185,7 +192,7 @@ pub(super) const RULES: &[Rule] = &[
     clients_cannot_connect::RULE,
     rollout_hangs::RULE,
     compose_no_restart_policy::RULE,
-    config_file_not_read::RULE,
+    redis_unreachable::RULE,
     setting_without_effect::RULE,
     variable_without_effect::RULE,
     memory_unbounded::RULE,
@@ -204,6 +211,10 @@ pub(super) const RULES: &[Rule] = &[
     cache_and_queue_share_redis::RULE,
     probe_cannot_log_in::RULE,
     image_withdrawn::RULE,
+    reference_missing::RULE,
+    way_closed::RULE,
+    client_leaves_data::RULE,
+    flux_variable_unset::RULE,
     killed_after_grace_period::RULE,
     unplanned_restart::RULE,
     warning_event::RULE,

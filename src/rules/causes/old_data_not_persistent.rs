@@ -3,10 +3,11 @@
 use crate::{
     rules::{Category, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
+    verdicts::rule_ids,
 };
 
 pub(super) const RULE: Rule = Rule {
-    id: "old-data-not-persistent",
+    id: rule_ids::OLD_DATA_NOT_PERSISTENT,
     category: Category::DataRisk,
     explanation: "The old manifests lose the data whenever the pod is replaced. The change that adds persistence replaces it too.",
     fix: "If you need the data, start the new Redis beside the old one with `REPLICAOF`, and promote it once it is in sync.",

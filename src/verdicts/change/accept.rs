@@ -3,17 +3,12 @@
 use super::{Change, Changes, Found, Turn};
 use crate::{
     survival::Event,
-    verdicts::{
-        finding::{Basis, Finding, Severity},
-        rule_ids::VOLUME_REPLACED,
-    },
+    verdicts::finding::{Basis, Finding, Severity},
 };
 use std::collections::BTreeSet;
 
 const NOT_TESTED: &str = "not-tested";
 const REMOVED: &str = "redis-removed";
-/// Ends an entry of [`Changes::undecided`] that [`VOLUME_REPLACED`] accepts.
-pub(crate) const UNLESS_MIGRATED: &str = "; migrate the data first";
 
 impl Changes {
     /// The ids that accept a result: those of its causes, or else of its guarantee or event.
@@ -25,7 +20,7 @@ impl Changes {
         match (change.turn, change.after.or(change.before)) {
             (_, Some(Found::Standing(_))) => vec![&change.subject],
             (Turn::Gone, _) => vec![REMOVED],
-            (Turn::Unknown, _) => vec![NOT_TESTED],
+            (Turn::Unknown, _) if !change.is_loss() => vec![NOT_TESTED],
             _ if causes.is_empty() => vec![Event::from_words(&change.what).map_or(change.what.as_str(), |event| event.name())],
             _ => causes,
         }
@@ -36,12 +31,11 @@ impl Changes {
         if self.error.is_some() {
             return BTreeSet::new();
         }
-        let everywhere = self.undecided.iter().map(|text| if text.ends_with(UNLESS_MIGRATED) { VOLUME_REPLACED } else { NOT_TESTED });
-        let everywhere: BTreeSet<&str> = everywhere.collect();
+        let everywhere = self.undecided.first().map(|_| NOT_TESTED);
         let mut entries: BTreeSet<_> = everywhere.iter().map(|id| (*id, None)).collect();
         for change in self.changes.iter().filter(|change| change.turn.fails(strict) || change.turn.is_open()) {
             let path = Some(change.system.as_str()).filter(|path| *path != ".");
-            entries.extend(self.ids(change).into_iter().filter(|id| !everywhere.contains(id)).map(|id| (id, path)));
+            entries.extend(self.ids(change).into_iter().filter(|id| everywhere != Some(*id)).map(|id| (id, path)));
         }
         entries
     }
@@ -58,7 +52,7 @@ impl Changes {
             }
         }
         let Some(reason) = reason(NOT_TESTED, None) else { return };
-        let why: Vec<String> = self.undecided.extract_if(.., |text| !text.ends_with(UNLESS_MIGRATED)).collect();
+        let why: Vec<String> = std::mem::take(&mut self.undecided);
         if !why.is_empty() {
             self.remarks.push(format!("{NOT_TESTED} is accepted: {reason}"));
             let [system, subject, what] = ["the change", "untested files", "every event"].map(str::to_owned);

@@ -2,11 +2,13 @@
 
 use super::{
     super::{
-        Exit, ScenarioResult,
+        Exit, Outcome, ScenarioResult,
+        finding::Severity,
         survival::{Event, Fate, Survival},
     },
     *,
 };
+use crate::manifest::applications::{Origin, Use};
 use rstest::rstest;
 
 fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {

@@ -4,6 +4,7 @@ mod bad_input;
 mod coverage;
 mod helm;
 mod layers;
+mod provides;
 mod pruned;
 mod reports;
 mod trust;

@@ -7,7 +7,7 @@ use super::{
 use rstest::rstest;
 
 #[rstest]
-#[case::with_pruning("prune: true", 4, "Kustomization a is renamed or removed, which loses the data of Deployment default/jobs")]
+#[case::with_pruning("prune: true", 4, "which has the data of Deployment default/jobs: Kustomization a is renamed or removed")]
 #[case::without_pruning("prune: false", 0, NOTHING)]
 fn a_renamed_flux_kustomization(#[case] field: &str, #[case] exit: i32, #[case] words: &str) {
     let before = [("a/r.yaml", REDIS), ("flux/a.yaml", &flux("a", "a", field))];
@@ -15,7 +15,7 @@ fn a_renamed_flux_kustomization(#[case] field: &str, #[case] exit: i32, #[case] 
 }
 
 #[rstest]
-#[case::another_name("other", "", 4, "HelmRelease jobs is renamed or removed")]
+#[case::another_name("other", "", 4, "Flux uninstalls HelmRelease jobs when its release name changes")]
 #[case::the_same_name("jobs", "", 0, NOTHING)]
 #[case::a_kept_claim("other", "helm.sh/resource-policy: keep", 0, NOTHING)]
 fn a_helm_release_gets_a_name(#[case] name: &str, #[case] annotation: &str, #[case] exit: i32, #[case] words: &str) {
@@ -112,7 +112,7 @@ fn another_folder_no_longer_lists(#[case] kustomization: &str, #[case] exit: i32
     ];
     let output = between(&before, &[("s/kustomization.yaml", kustomization)], &[]);
     expect(&output, exit, words);
-    let blames_namespace = output.1.lines().any(|line| line.starts_with("not tested") && line.contains("Namespace work"));
+    let blames_namespace = output.1.contains("Namespace work");
     assert_ne!(blames_namespace, kustomization.contains("n.yaml"), "{}", output.1);
 }
 
@@ -127,8 +127,8 @@ spec: {podSelector: {}, ingress: [{}]}\n";
 }
 
 #[rstest]
-#[case::removed("", 4, "Namespace work is removed")]
-#[case::labelled(&NAMESPACE.replace("work", "work, labels: {team: shop}"), 0, NOTHING)]
+#[case::removed("", 4, "would delete Namespace work")]
+#[case::labelled(&NAMESPACE.replace("work", "work, labels: {team: shop}"), 0, "Namespace work: metadata.labels is added")]
 fn a_namespace_in_a_folder_that_is_not_rendered(#[case] namespace: &str, #[case] exit: i32, #[case] words: &str) {
     let before = [
         ("a/r.yaml", REDIS),
@@ -139,6 +139,69 @@ fn a_namespace_in_a_folder_that_is_not_rendered(#[case] namespace: &str, #[case]
         ("flux/s.yaml", &flux("s", "s", "prune: true")),
     ];
     expect(&between(&before, &[("s/n.yaml", namespace)], &[]), exit, words);
+}
+
+/// The releases `queue` with a Redis and `storage` without one, each with a chart of its name. One of them has the claim.
+fn two_releases(with_claim: &str, mark: &str) -> Vec<(String, String)> {
+    let text = annotated(mark);
+    let (redis, claim) = text.split_once("---\n").expect("two objects");
+    let mut files =
+        vec![("queue/templates/r.yaml".to_owned(), redis.to_owned()), (format!("{with_claim}/templates/p.yaml"), claim.to_owned())];
+    for name in ["queue", "storage"] {
+        files.push((format!("{name}/Chart.yaml"), format!("apiVersion: v2\nname: {name}\nversion: 1.0.0\n")));
+        files.push((format!("{name}/templates/c.yaml"), CONFIG.replace("jobs", name)));
+        files.push((format!("releases/{name}.yaml"), RELEASE.replace("jobs", name).replace("chart: chart", &format!("chart: {name}"))));
+    }
+    files
+}
+
+fn borrowed(files: &[(String, String)]) -> Vec<(&str, &str)> {
+    files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect()
+}
+
+#[rstest]
+#[case::deleted("", 4, "HelmRelease queue no longer applies jobs")]
+#[case::kept(HELM, 0, NOTHING)]
+fn a_claim_moves_to_another_release(#[case] mark: &str, #[case] exit: i32, #[case] words: &str) {
+    let (before, after) = (two_releases("queue", mark), two_releases("storage", mark));
+    expect(&between(&borrowed(&before), &[&borrowed(&after)[..], &[("queue/templates/p.yaml", "")]].concat(), &[]), exit, words);
+}
+
+#[rstest]
+#[case::its_chart("storage/Chart.yaml", "name: storage", "name: disks", "uninstalls HelmRelease storage when its chart name changes")]
+#[case::its_storage("releases/storage.yaml", "  values", "  storageNamespace: ops\n  values", "when its storage namespace changes")]
+#[case::the_release_above("flux/a.yaml", "name: apps", "name: all", "Kustomization apps is renamed or removed")]
+fn the_release_of_a_claim_is_uninstalled(#[case] file: &str, #[case] from: &str, #[case] to: &str, #[case] words: &str) {
+    let mut before = two_releases("storage", "");
+    before.push(("flux/a.yaml".into(), flux("apps", "releases", "prune: true")));
+    let (_, text) = before.iter().find(|(name, _)| name == file).expect("a file");
+    expect(&between(&borrowed(&before), &[(file, &text.replace(from, to))], &[]), 4, words);
+}
+
+#[rstest]
+#[case::pruned("", 4, "Kustomization a no longer applies jobs")]
+#[case::protected(FLUX, 0, NOTHING)]
+fn plain_manifests_become_a_release(#[case] mark: &str, #[case] exit: i32, #[case] words: &str) {
+    let text = annotated(mark);
+    let about = ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n");
+    let after = [("a/r.yaml", RELEASE), about, ("chart/templates/r.yaml", &text)];
+    expect(&between(&[("a/r.yaml", &text), ("flux/a.yaml", &flux("a", "a", "prune: true"))], &after, &[]), exit, words);
+}
+
+#[test]
+fn a_claim_moves_between_folders_that_name_no_redis() {
+    let (redis, claim) = REDIS.split_once("---\n").expect("two objects");
+    let releases = ["a", "s", "t"].map(|name| flux(name, name, "prune: true")).join("---\n");
+    let other = CONFIG.replace("jobs", "other");
+    let before = [("a/r.yaml", redis), ("s/p.yaml", claim), ("s/c.yaml", CONFIG), ("t/c.yaml", &other), ("flux/a.yaml", &releases)];
+    expect(&between(&before, &[("s/p.yaml", ""), ("t/p.yaml", claim)], &[]), 4, "Kustomization s no longer applies jobs");
+}
+
+#[test]
+fn what_only_a_newer_argo_cd_keeps_names_that_version() {
+    let old = APPLICATION.replace("spec: {", "spec: {syncPolicy: {syncOptions: [Delete=false]}, ");
+    let output = between(&[("a/r.yaml", REDIS), ("argo/a.yaml", &old)], &[("argo/a.yaml", &old.replace("name: jobs", "name: other"))], &[]);
+    expect(&output, 0, "stays only with Argo CD 3.4 or later");
 }
 
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata: {name: work}\n";

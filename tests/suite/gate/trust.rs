@@ -117,3 +117,14 @@ fn what_the_base_uses_keeps_working() {
     let changed = compose.replace("--dbfilename", "--maxmemory 9mb --dbfilename");
     expect(&with_a_variable(&[("c/compose.yaml", &compose)], &[("c/compose.yaml", &changed)], &quick(&[])), 0, "nothing got worse");
 }
+
+#[test]
+fn a_verdict_of_a_trusted_run_is_not_used_without_that_trust() {
+    let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '20'"))]);
+    let cache = tempfile::tempdir().expect("a folder");
+    let cached_after = |arguments: &[&str]| {
+        expect(&answer(command(shop.path(), &quick(arguments)).env("XDG_CACHE_HOME", cache.path())), 0, "nothing got worse");
+        fs::read_dir(cache.path().join("redis-conformance/verdicts")).expect("verdicts").count()
+    };
+    assert_eq!([cached_after(&[REMEDY]), cached_after(&[]), cached_after(&[])], [2, 4, 4]);
+}

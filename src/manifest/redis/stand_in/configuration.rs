@@ -1,14 +1,14 @@
 //! Makes the Secrets and ConfigMaps that containers ask for and no file holds.
 
 use super::{
-    Draft, makers,
+    Draft,
     makers::Maker,
     nearly::is_nearly,
-    references::{self, Reference},
+    references::Reference,
     spots,
     values::{Address, Meaning, meaning, word},
 };
-use crate::manifest::{ObjectKey, Place, object::json::map};
+use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Place, object::json::map};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,14 +23,16 @@ struct Asked {
 
 /// Makes each object that is asked for and in no file; one that is in a file and lacks an entry is the team's own.
 pub(super) fn complete(draft: &mut Draft<'_>) {
-    let references: Vec<Reference> = draft.set.workloads().flat_map(|workload| references::of(draft, &workload)).collect();
+    let references: Vec<Reference> = {
+        let index = Index::of(&draft.set);
+        draft.set.workloads().flat_map(|workload| Reference::all_of(&index, &workload)).collect()
+    };
     let mut missing: BTreeMap<ObjectKey, Asked> = BTreeMap::new();
     let mut doubted = BTreeSet::new();
     for reference in references {
         let Reference { to, entry, variable, place } = reference;
-        if draft.get(&to).is_some() {
-            let slip =
-                entry.filter(|entry| !references::holds(draft, &to, entry)).and_then(|entry| Some((nearly(draft, &to, &entry)?, entry)));
+        if let Some(source) = draft.get(&to) {
+            let slip = entry.filter(|entry| !source.has_entry(entry)).and_then(|entry| Some((nearly(draft, &to, &entry)?, entry)));
             if let Some((meant, entry)) = slip
                 && doubted.insert((to.clone(), entry.clone()))
             {
@@ -56,15 +58,13 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     if missing.is_empty() {
         return;
     }
-    let makers = makers::of(draft);
+    let makers = Maker::all_of(&draft.set);
     let mut addresses: BTreeMap<String, Option<Address>> = BTreeMap::new();
     for (key, mut asked) in missing {
         let Some(place) = asked.places.first().cloned() else { continue };
         let maker = makers.get(&key);
         if let Some(maker) = maker {
-            if maker.is_complete {
-                asked.entries.retain(|entry, _| maker.entries.contains(entry));
-            }
+            asked.entries.retain(|entry, _| maker.may_make(entry));
             for entry in &maker.entries {
                 asked.entries.entry(entry.clone()).or_insert_with(|| meaning(entry, ""));
             }
@@ -79,6 +79,22 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
         };
         make(draft, &key, &asked, maker, address);
     }
+}
+
+/// Gives each invented entry the value that the `other` version has for it, so that an upgrade invents no change. Returns their objects.
+pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
+    let (other, mut taken) = (Index::of(other), BTreeSet::new());
+    for object in set.objects.iter_mut().filter(|object| object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")) {
+        let key = object.key();
+        let known = other.get(&key).map(Object::entries).unwrap_or_default();
+        for (entry, (own, _)) in object.entries() {
+            if let Some((value, _)) = known.get(&entry).filter(|(value, _)| own == word(&key, &entry) && *value != own) {
+                object.json["data"][&entry] = if key.kind == "Secret" { STANDARD.encode(value) } else { value.clone() }.into();
+                taken.insert(key.clone());
+            }
+        }
+    }
+    taken
 }
 
 /// The entry of an object that was most likely meant.

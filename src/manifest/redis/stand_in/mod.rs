@@ -1,14 +1,14 @@
 //! Gives what lives outside a team's files a stand-in, so that their manifests start elsewhere; it knows no target and applies nothing.
 
-mod configuration;
+pub(in crate::manifest) mod configuration;
 mod exported;
 mod group;
-mod makers;
+pub(in crate::manifest) mod makers;
 mod named;
 pub(in crate::manifest) mod nearly;
 mod nodes;
 pub(in crate::manifest) mod provisioners;
-mod references;
+pub(in crate::manifest) mod references;
 mod storage;
 pub(in crate::manifest) mod values;
 mod volumes;

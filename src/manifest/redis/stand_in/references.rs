@@ -1,57 +1,59 @@
 //! What the containers of a workload take from Secrets and ConfigMaps.
 
-use super::{Draft, key, words};
+use super::{key, words};
 use crate::{
     base::redact::names::{ANY, mentions},
     manifest::{
-        Container, ObjectKey, Place, Workload,
+        Container, Index, Object, ObjectKey, Place, Workload,
         object::json::{every_text, has, list, map, text},
     },
 };
 use serde_json::Value;
 
 /// Something that a container takes from a Secret or ConfigMap and cannot do without.
-pub(super) struct Reference {
-    pub(super) to: ObjectKey,
+pub(crate) struct Reference {
+    pub(crate) to: ObjectKey,
     /// The entry; `None` where it takes whatever there is.
-    pub(super) entry: Option<String>,
+    pub(crate) entry: Option<String>,
     /// The variable that the entry's value goes into; empty for a file.
-    pub(super) variable: String,
-    pub(super) place: Place,
+    pub(crate) variable: String,
+    pub(crate) place: Place,
 }
 
-/// All references of a workload. Which entries a source must have that is taken as a whole is found out only where it is in no file.
-pub(super) fn of(draft: &Draft<'_>, workload: &Workload<'_>) -> Vec<Reference> {
-    let mut found = Vec::new();
-    for container in workload.containers() {
-        variables(draft, &container, &mut found);
-    }
-    let object = workload.object;
-    for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
-        let projected = object.items_at(&format!("{at}/projected/sources"));
-        for (at, source) in std::iter::once((at, volume)).chain(projected) {
-            for (kind, field, name) in
-                [("Secret", "secret", "secretName"), ("Secret", "secret", "name"), ("ConfigMap", "configMap", "name")]
-            {
-                let Some(name) = source[field][name].as_str().filter(|_| source[field]["optional"] != true) else { continue };
-                let (to, place) = (key(kind, object.namespace(), name), object.place_of(&format!("{at}/{field}")));
-                let put = |entry: Option<String>| Reference { to: to.clone(), entry, variable: String::new(), place: place.clone() };
-                let items = list(&source[field], "/items");
-                found.extend(items.iter().map(|item| put(item["key"].as_str().map(ToOwned::to_owned))));
-                if items.is_empty() {
-                    found.push(put(None));
-                    if draft.get(&to).is_none() {
-                        found.extend(files(draft, workload, text(volume, "/name")).into_iter().map(|entry| put(Some(entry))));
+impl Reference {
+    /// All references of a workload. Which entries a source must have that is taken as a whole is found out only where it is in no file.
+    pub(crate) fn all_of(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Reference> {
+        let mut found = Vec::new();
+        for container in workload.containers() {
+            variables(set, &container, &mut found);
+        }
+        let object = workload.object;
+        for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+            let projected = object.items_at(&format!("{at}/projected/sources"));
+            for (at, source) in std::iter::once((at, volume)).chain(projected) {
+                for (kind, field, name) in
+                    [("Secret", "secret", "secretName"), ("Secret", "secret", "name"), ("ConfigMap", "configMap", "name")]
+                {
+                    let Some(name) = source[field][name].as_str().filter(|_| source[field]["optional"] != true) else { continue };
+                    let (to, place) = (key(kind, object.namespace(), name), object.place_of(&format!("{at}/{field}")));
+                    let put = |entry: Option<String>| Reference { to: to.clone(), entry, variable: String::new(), place: place.clone() };
+                    let items = list(&source[field], "/items");
+                    found.extend(items.iter().map(|item| put(item["key"].as_str().map(ToOwned::to_owned))));
+                    if items.is_empty() {
+                        found.push(put(None));
+                        if set.get(&to).is_none() {
+                            found.extend(files(set, workload, text(volume, "/name")).into_iter().map(|entry| put(Some(entry))));
+                        }
                     }
                 }
             }
         }
+        found
     }
-    found
 }
 
 /// `env` and `envFrom`.
-fn variables(draft: &Draft<'_>, container: &Container<'_>, found: &mut Vec<Reference>) {
+fn variables(set: &Index<'_>, container: &Container<'_>, found: &mut Vec<Reference>) {
     let object = container.workload.object;
     for (at, variable) in container.items("env") {
         for (kind, field) in [("Secret", "secretKeyRef"), ("ConfigMap", "configMapKeyRef")] {
@@ -75,15 +77,15 @@ fn variables(draft: &Draft<'_>, container: &Container<'_>, found: &mut Vec<Refer
             wholes.push((Reference { to, entry: None, variable: String::new(), place }, text(source, "/prefix").to_owned()));
         }
     }
-    let (missing, there): (Vec<_>, Vec<_>) = wholes.into_iter().partition(|(whole, _)| draft.get(&whole.to).is_none());
+    let (missing, there): (Vec<_>, Vec<_>) = wholes.into_iter().partition(|(whole, _)| set.get(&whole.to).is_none());
     if !missing.is_empty() {
         let is_defined = |name: &str| {
             container.items("env").any(|(_, variable)| variable["name"] == name)
-                || there
-                    .iter()
-                    .any(|(whole, prefix)| name.strip_prefix(prefix.as_str()).is_some_and(|entry| holds(draft, &whole.to, entry)))
+                || there.iter().any(|(whole, prefix)| {
+                    name.strip_prefix(prefix.as_str()).is_some_and(|entry| set.get(&whole.to).is_some_and(|source| source.has_entry(entry)))
+                })
         };
-        let mut names = words::variables(&texts(draft, container));
+        let mut names = words::variables(&texts(set, container));
         // Bitnami's scripts, which are in the image, refuse to start without it.
         if container.image().repository.starts_with("bitnami") && !is_defined("ALLOW_EMPTY_PASSWORD") {
             names.insert(if container.image().base().contains("valkey") { "VALKEY_PASSWORD" } else { "REDIS_PASSWORD" }.to_owned());
@@ -102,22 +104,22 @@ fn variables(draft: &Draft<'_>, container: &Container<'_>, found: &mut Vec<Refer
     found.extend(missing.into_iter().chain(there).map(|(whole, _)| whole));
 }
 
-/// Whether an object has an entry of that name.
-pub(super) fn holds(draft: &Draft<'_>, of: &ObjectKey, entry: &str) -> bool {
-    draft
-        .get(of)
-        .is_some_and(|object| ["/data", "/stringData", "/binaryData"].iter().any(|field| map(&object.json, field).contains_key(entry)))
+impl Object {
+    /// Whether a Secret or ConfigMap has an entry of that name.
+    pub(crate) fn has_entry(&self, entry: &str) -> bool {
+        ["/data", "/stringData", "/binaryData"].iter().any(|field| map(&self.json, field).contains_key(entry))
+    }
 }
 
 /// The files of a volume that its containers expect: by `subPath`, or because their words name them.
-fn files(draft: &Draft<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
+fn files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
     let mut found = Vec::new();
     for container in workload.containers() {
         for (_, mount) in container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume) {
             if has(mount, "/subPath") {
                 found.push(text(mount, "/subPath").trim_matches('/').to_owned());
             } else {
-                found.extend(words::files(&texts(draft, &container), text(mount, "/mountPath")));
+                found.extend(words::files(&texts(set, &container), text(mount, "/mountPath")));
             }
         }
     }
@@ -127,14 +129,14 @@ fn files(draft: &Draft<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String
 }
 
 /// Every text that a container is given: its own fields, and the files of ConfigMaps in its volumes.
-fn texts<'d>(draft: &'d Draft<'_>, container: &Container<'d>) -> Vec<&'d str> {
+fn texts<'d>(set: &Index<'d>, container: &Container<'d>) -> Vec<&'d str> {
     let mut found = Vec::new();
     every_text(container.json, &mut found);
     let object = container.workload.object;
     for (_, mount) in container.items("volumeMounts") {
         let Some((_, volume)) = container.workload.volume(text(mount, "/name")) else { continue };
         for source in std::iter::once(volume).chain(list(volume, "/projected/sources")) {
-            if let Some(scripts) = draft.get(&key("ConfigMap", object.namespace(), text(source, "/configMap/name"))) {
+            if let Some(scripts) = set.get(&key("ConfigMap", object.namespace(), text(source, "/configMap/name"))) {
                 found.extend(map(&scripts.json, "/data").values().filter_map(Value::as_str));
             }
         }

@@ -5,6 +5,7 @@ use crate::{
         ManifestSet, Roles,
         applications::Applications,
         compose::{keep_anonymous_volumes, with_claim_names_of},
+        take_known_values,
     },
     scenario::steps::{Failure, Step, World, stage::admission::admit_clients},
     survival::{OLD_DO_NOT_RUN, run::Run},
@@ -25,12 +26,18 @@ impl World {
         let do_not_run = Some(crate::scenario::steps::Circumstance::OldManifestsDoNotRun);
         let old = old.map_err(|error| Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")).due_to(do_not_run))?;
         let (new, applications) = Box::pin(self.upgraded()).await?;
-        let new = Arc::new(keep_anonymous_volumes(&new));
+        let mut new = keep_anonymous_volumes(&new);
         let Some(counterpart) = old.counterpart(&new, index.unwrap_or(0)) else {
             return Err(Failure::skipped(format!("the old manifests do not have {}", self.stage.redis()?.workload)));
         };
         let old = self.stage.with_image_volumes(old).await?;
-        let old = self.stage.completed(&with_claim_names_of(&new, keep_anonymous_volumes(&old))).await?.set;
+        // An anonymous volume promises nothing, unless the new container gets it too.
+        let volume = |set: &ManifestSet, index: usize| Roles::of(set).redis.into_iter().nth(index).map(|redis| redis.data.volume);
+        let kept = Some(keep_anonymous_volumes(&old)).filter(|kept| volume(kept, counterpart) == volume(&new, index.unwrap_or(0)));
+        let mut old = self.stage.completed(&with_claim_names_of(&new, kept.unwrap_or_else(|| old.as_ref().clone()))).await?.set;
+        for key in [take_known_values(&mut new, &old), take_known_values(&mut old, &new)].into_iter().flatten() {
+            subject.remark(format!("only one version has the values of {key}: the upgrade assumes that they stay the same"));
+        }
         old.teach_secrets(self.stage.evidence().redactor());
         self.stage.keep_set(Arc::new(old));
         self.stage.case.redis = Some(counterpart);
@@ -39,7 +46,7 @@ impl World {
             Ok(objects) => self.deploy(objects.unwrap_or_default()).await,
             Err(failure) => Err(failure),
         };
-        self.stage.keep_set(new);
+        self.stage.keep_set(Arc::new(new));
         self.stage.applications = Some(applications);
         (self.stage.case.redis, self.engine.result) = (index, None);
         deployed.map_err(

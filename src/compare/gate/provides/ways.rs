@@ -1,0 +1,228 @@
+//! Ways to a Redis that close or lead to other data. Their clients need not be in the repository.
+
+use super::view::{Pair, View};
+use crate::{
+    compare::gate::loss::Loss,
+    manifest::{
+        Object, Place,
+        applications::{Connection, Usage, Use, policies},
+        json,
+        roles::{Redis, ServicePort},
+        selector,
+    },
+    survival::run::peers,
+    verdicts::{
+        finding::Severity,
+        rule_ids::{CLIENT_LEAVES_DATA, WAY_CLOSED},
+    },
+};
+use std::collections::BTreeSet;
+
+pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
+    let mut all = Vec::new();
+    let open: Vec<ServicePort> = pair.new.roles.redis.iter().flat_map(|redis| ways(&pair.new, redis)).collect();
+    for (old, new) in pair.redis() {
+        let followed = Followed { pair, old, new, usage: pair.old.usage(old) };
+        all.extend(followed.clients_that_leave());
+        all.extend(followed.unpublished());
+        // Only the services of its project know the names of a Compose service, and a run tries their connections.
+        if pair.old.is_of_compose(old) {
+            continue;
+        }
+        let (before, after) = (ways(&pair.old, old), ways(&pair.new, new));
+        let stays = before.iter().any(|way| has(&after, way));
+        for way in before.iter().filter(|way| !has(&after, way) && !pair.is_moved(&way.key)) {
+            all.extend(if has(&open, way) { followed.redirected(way) } else { Some(followed.closed(way, stays)) });
+        }
+        all.extend(followed.narrowed());
+    }
+    all
+}
+
+/// The ports of Services that lead to a Redis, its replicas, its Sentinels or its proxies.
+fn ways(view: &View<'_>, redis: &Redis) -> Vec<ServicePort> {
+    let servers: Vec<_> = peers(&view.roles, redis).into_iter().map(|(server, _)| server).collect();
+    let mut all: Vec<ServicePort> = servers.iter().flat_map(|server| server.services.iter().cloned()).collect();
+    all.extend(servers.iter().flat_map(|server| server.pod_services(&view.index)).map(|(_, way)| way));
+    let proxies = view.proxies.iter().filter(|proxy| servers.iter().any(|server| proxy.backends.contains(&server.id.workload)));
+    all.extend(proxies.flat_map(|proxy| proxy.services.iter().cloned()));
+    all
+}
+
+fn has(ways: &[ServicePort], way: &ServicePort) -> bool {
+    ways.iter().any(|other| (&other.key, other.port) == (&way.key, way.port))
+}
+
+/// One Redis in both versions.
+struct Followed<'p> {
+    pair: &'p Pair<'p>,
+    old: &'p Redis,
+    new: &'p Redis,
+    /// In the base.
+    usage: Usage,
+}
+
+impl Followed<'_> {
+    fn loss(&self, id: &str, severity: Severity, place: Option<Place>, text: String, fix: &str) -> Loss {
+        let id_of_redis = &self.new.server.id;
+        Loss::new(id, severity, &id_of_redis.workload, place.unwrap_or_else(|| id_of_redis.place.clone()), text, fix)
+    }
+
+    /// The connections that reach it in the base.
+    fn connections(&self) -> impl Iterator<Item = &Connection> {
+        self.usage.connections.iter().filter(|connection| connection.dial.is_some())
+    }
+
+    /// `stays` says that another way of the base is still open.
+    fn closed(&self, way: &ServicePort, stays: bool) -> Loss {
+        let (view, ServicePort { key, port, .. }) = (&self.pair.new, way);
+        let (service, was) = (view.index.get(key), self.pair.old.index.get(key));
+        let has_port = |service: &&Object| service.items_at("/spec/ports").any(|(_, entry)| entry["port"] == *port);
+        let loss = |severity, at: &str, text, fix| self.loss(WAY_CLOSED, severity, service.map(|one| one.place_of(at)), text, fix);
+        if service.is_some_and(|service| selects_nothing(view, service)) {
+            let text = format!("{key} selects no pod after the change, so none of its clients reaches Redis.");
+            return loss(Severity::Error, "/spec/selector", text, "Give its selector the labels of the Redis pod.");
+        } else if service.filter(has_port).is_some() {
+            let text = format!("Port {port} of {key} no longer leads to Redis.");
+            return loss(Severity::Untested, "/spec/ports", text, "Check its selector and its `targetPort`, or accept this finding.");
+        }
+        let gone = if service.is_some() { format!("Port {port} of {key} is removed") } else { format!("{key} is removed") };
+        let keep = "Keep it until all clients use the new address.";
+        if let Some(client) = self.client_of(way) {
+            return loss(Severity::Error, "/spec/ports", format!("{gone}, and {client} still connects to it."), keep);
+        }
+        let is_internal = was.is_some_and(|was| matches!(json::text(&was.json, "/spec/type"), "" | "ClusterIP"));
+        if self.connections().next().is_none() && (!stays || is_internal && !way.headless) {
+            let text = format!("{gone}. No client of this Redis is in these files, so nothing shows that they follow.");
+            return loss(
+                Severity::Untested,
+                "/spec/ports",
+                text,
+                "Keep it until all clients use the new address, and then accept this finding.",
+            );
+        }
+        loss(Severity::Warning, "/spec/ports", format!("{gone}. Clients outside these files that use it lose Redis."), keep)
+    }
+
+    /// Ways from other machines. Closing one is often the purpose of a change.
+    fn unpublished(&self) -> Vec<Loss> {
+        let (old, new) = (&self.pair.old, &self.pair.new);
+        let is_open = |view: &View<'_>, redis: &Redis| view.index.get(&redis.server.id.workload).and_then(Object::open_port).is_some();
+        let fix = "Make sure that no client on another machine uses it.";
+        let warning = |place, text| self.loss(WAY_CLOSED, Severity::Warning, place, text, fix);
+        let of_service = |way: &ServicePort| {
+            let (was, now) = (old.index.get(&way.key)?, new.index.get(&way.key)?);
+            let kind = was.str_at("/spec/type").filter(|kind| ["NodePort", "LoadBalancer"].contains(kind))?;
+            let keeps_type = now.str_at("/spec/type").is_some_and(|own| own == kind || own == "LoadBalancer");
+            let number = was.at(&format!("{}/nodePort", way.pointer));
+            let keeps_number = number.is_none_or(|number| now.items_at("/spec/ports").any(|(_, port)| port["nodePort"] == *number));
+            let text = format!("{} loses its {kind} address, so clients outside the cluster lose Redis.", way.key);
+            (!keeps_type || !keeps_number).then(|| warning(Some(now.place_of("/spec/type")), text))
+        };
+        let is_closed = is_open(old, self.old) && !is_open(new, self.new);
+        let of_compose = is_closed.then(|| warning(None, "The port of Redis is no longer published to other machines.".into()));
+        ways(old, self.old).iter().filter_map(of_service).chain(of_compose).collect()
+    }
+
+    /// A client that has the address of this way in both versions.
+    fn client_of(&self, way: &ServicePort) -> Option<&String> {
+        let dials = |one: &&Connection| {
+            one.dial.as_ref().is_some_and(|dial| dial.service == way.key && dial.hosts.iter().any(|(_, port)| *port == way.port))
+        };
+        let now = &self.pair.new.state.applications.connections;
+        self.connections().filter(dials).find_map(|old| {
+            let is_left = |new: &&Connection| new.address == old.address && (new.dial.is_none() || new.fault.is_some());
+            old.clients.iter().find(|client| now.iter().filter(is_left).any(|new| new.clients.contains(client)))
+        })
+    }
+
+    /// How much it matters that clients no longer find its data; `None` if it keeps none for them.
+    fn severity_of_leaving(&self) -> Option<Severity> {
+        let is_cache = self.usage.kind() == Some(Use::Cache) || self.pair.caches.contains(&self.old.server.id.workload);
+        (!is_cache && self.old.data.volume.outlives_the_pod())
+            .then(|| if self.usage.is_stated() { Severity::Untested } else { Severity::Warning })
+    }
+
+    fn left_behind(&self, who: &str, place: Place) -> Option<Loss> {
+        let (redis, is_queue) = (self.pair.old.index.get(&self.old.server.id.workload)?.subject(), self.usage.kind() == Some(Use::Queue));
+        let text = format!("{who}. {} behind in {redis}.", if is_queue { "Queued jobs stay" } else { "The data stays" });
+        let fix = if is_queue { "Let the workers empty the old queue first." } else { "Copy the data first." };
+        Some(self.loss(CLIENT_LEAVES_DATA, self.severity_of_leaving()?, Some(place), text, fix))
+    }
+
+    fn redirected(&self, way: &ServicePort) -> Option<Loss> {
+        self.left_behind(&format!("{} leads to another Redis", way.key), self.pair.new.index.get(&way.key)?.place_of("/spec/selector"))
+    }
+
+    /// The clients that get another Redis or database in the place of this one.
+    fn clients_that_leave(&self) -> Vec<Loss> {
+        let (before, after) = (&self.pair.old.state.applications.connections, &self.pair.new.state.applications.connections);
+        let group = peers(&self.pair.new.roles, self.new);
+        let group = self.pair.new.roles.redis.iter().filter(|redis| group.iter().any(|(server, _)| server.id == redis.server.id));
+        let own: Vec<Connection> = group.flat_map(|redis| self.pair.new.usage(redis).connections).collect();
+        let database = |one: &Connection| one.dial.as_ref().map(|dial| dial.database);
+        let moved = |old: &Connection, client: &String| {
+            let is_its = |one: &&Connection| one.clients.contains(client);
+            let stays = own.iter().filter(is_its).any(|new| !new.is_external && database(new).is_none_or(|now| Some(now) == database(old)));
+            let is_known =
+                |new: &Connection| before.iter().filter(is_its).any(|one| one.address == new.address && database(one) == database(new));
+            let new = after.iter().filter(is_its).find(|new| !stays && !is_known(new) && (new.dial.is_some() || new.is_external))?;
+            let target = match database(new) {
+                Some(number) if new.address == old.address => format!("database {number}"),
+                _ => new.address.clone(),
+            };
+            self.left_behind(&format!("{client} uses {target} after the change"), new.place.clone())
+        };
+        let of_data = self.connections().filter(|one| !one.setting.to_lowercase().contains("cache"));
+        of_data.flat_map(|old| old.clients.iter().filter_map(|client| moved(old, client)).collect::<Vec<_>>()).collect()
+    }
+
+    /// Network policies that admit fewer clients. A run tries those of the repository.
+    fn narrowed(&self) -> Option<Loss> {
+        let (before, after) = (admitted(&self.pair.old, self.old)?, admitted(&self.pair.new, self.new)?);
+        if after.contains(ANYONE) || before.is_subset(&after) {
+            return None;
+        }
+        let workload = self.pair.new.workload(&self.new.server.id.workload)?;
+        let policy = *policies::isolating(&self.pair.new.index, &workload, "ingress").first()?;
+        let (place, key) = (Some(policy.place_of("/spec/ingress")), policy.key());
+        let fix = "Admit each client of this Redis at its port.";
+        Some(if after.is_empty() {
+            self.loss(
+                WAY_CLOSED,
+                Severity::Untested,
+                place,
+                format!("{key} isolates Redis, and no policy in these files admits a client."),
+                fix,
+            )
+        } else {
+            let text = format!("{key} admits fewer clients than before. Those outside these files may lose Redis.");
+            self.loss(WAY_CLOSED, Severity::Warning, place, text, fix)
+        })
+    }
+}
+
+const ANYONE: &str = "anyone";
+
+/// The peers that may connect to the port of a Redis, as they are written.
+fn admitted(view: &View<'_>, redis: &Redis) -> Option<BTreeSet<String>> {
+    let (server, workload) = (&redis.server, view.workload(&redis.server.id.workload)?);
+    let isolating = policies::isolating(&view.index, &workload, "ingress");
+    let ports: Vec<u16> = [server.port].into_iter().chain(server.tls.iter().map(|tls| tls.port)).collect();
+    let rules = isolating.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress"));
+    let mut all: BTreeSet<String> = isolating.is_empty().then(|| ANYONE.to_owned()).into_iter().collect();
+    for rule in rules.filter(|rule| ports.iter().any(|port| policies::has_port(rule, *port, &workload))) {
+        let peers = json::list(rule, "/from");
+        all.extend(peers.iter().map(ToString::to_string).chain(peers.is_empty().then(|| ANYONE.to_owned())));
+    }
+    Some(all)
+}
+
+/// A pod with rights may add labels, such as `role: master`, and a controller adds the name of a pod.
+fn selects_nothing(view: &View<'_>, service: &Object) -> bool {
+    let wanted = &service.json["spec"]["selector"];
+    let mut near = view.index.all.workloads().filter(|workload| workload.object.namespace() == service.namespace());
+    wanted.as_object().is_some_and(|labels| !labels.is_empty() && labels.keys().all(|name| !name.contains("kubernetes.io/pod-")))
+        && view.index.of_kind("RoleBinding", service.namespace()).is_empty()
+        && !near.any(|workload| selector::selects(wanted, workload.labels()))
+}

@@ -1,0 +1,11 @@
+//! A change sends clients to another Redis or database. `gate` finds it.
+
+use crate::{rules::Rule, verdicts::rule_ids};
+
+pub(super) const RULE: Rule = Rule {
+    id: rule_ids::CLIENT_LEAVES_DATA,
+    explanation: "A client gets another address or database, or its Service leads to another Redis. Its keys and queued jobs stay in the \
+        old one.",
+    fix: "Copy the data first, or let the workers empty the old queue.",
+    ..Rule::UNKNOWN
+};

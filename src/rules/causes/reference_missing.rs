@@ -1,0 +1,28 @@
+//! A pod refers to an object or a key that the manifests lack.
+
+use crate::{
+    manifest::{LooseEnd, Source},
+    rules::{Facts, Rule, explanation::Explanation},
+    verdicts::rule_ids,
+};
+
+pub(in crate::rules) const RULE: Rule = Rule {
+    id: rule_ids::REFERENCE_MISSING,
+    explanation: "A pod does not start without the Secrets, ConfigMaps, keys, claims and service account that it refers to. A running pod \
+        goes on, so a removed one shows only at its next start.",
+    fix: "Add the object or the key, or correct the reference. If something else creates it, accept the finding.",
+    explain_end,
+    example: Some([
+        "container: {envFrom: [{configMapRef: {name: redis-settings}}]}",
+        "container: {envFrom: [{configMapRef: {name: redis-settings, optional: true}}]}",
+    ]),
+    ..Rule::UNKNOWN
+};
+
+fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
+    let LooseEnd::Missing { reference, place, similar } = end else { return None };
+    let key = reference.key.map(|key| format!("the key {key} of ")).unwrap_or_default();
+    let similar = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+    let why = format!("the pod needs {key}{} {}, which no file has{similar}", reference.kind, reference.name);
+    Some(facts.warn(why).at(place.clone()).fails(Source::inferred("nothing else creates it")))
+}

@@ -1,0 +1,231 @@
+//! What one verdict says of each Redis at each event and of each guarantee, in the form in which two are compared.
+
+use super::{Change, Found, Turn};
+use crate::{
+    manifest::{
+        Place,
+        applications::{Origin, Use},
+    },
+    survival::{
+        Event,
+        events::{Master, Needs, Replacement, Traits},
+        observation::Reach,
+    },
+    verdicts::{
+        BLOCKED, Guarantee, Outcome, Standing, Verdict,
+        finding::{Basis, Finding, Severity},
+        rule_ids, survival,
+    },
+};
+use std::collections::BTreeMap;
+
+/// Where a thing is found again in the other version.
+pub(super) type Key = (String, String, String);
+
+/// What a version came to in one respect, and why.
+#[derive(Clone)]
+pub(super) struct Seen {
+    pub(super) key: Key,
+    /// `None` for a guarantee.
+    pub(super) event: Option<Event>,
+    pub(super) found: Found,
+    pub(super) why: Vec<String>,
+    pub(super) place: Option<Place>,
+    /// Indices into the findings of its verdict.
+    pub(super) findings: Vec<usize>,
+    /// The fault that blocks the guarantee.
+    pub(super) blocker: Option<Finding>,
+    /// The ids of the errors among them.
+    pub(super) errors: Vec<String>,
+    /// The ids of the warnings among them that the run proved.
+    pub(super) observed: Vec<String>,
+    /// Each client with the setting of a connection, and whether every try of it worked. Those that were not tried are missing.
+    pub(super) connections: BTreeMap<(String, String), bool>,
+    /// Whether each application listens again; `None` if it was not tested.
+    pub(super) workers: BTreeMap<String, Option<bool>>,
+    /// One of them says that something was not tested.
+    pub(super) untested: bool,
+    /// Redis did not start at all, so no event was tried.
+    pub(super) unstarted: bool,
+    /// The user has accepted all that the run proved.
+    pub(super) accepted: bool,
+    /// The Redis is a stated cache.
+    pub(super) may_lose_data: bool,
+    /// The event exists only for deployments with several pods, or runs only on request.
+    pub(super) optional: bool,
+    /// It is optional and cannot be tried here, unlike other events of this Redis.
+    pub(super) inapplicable: bool,
+}
+
+impl Seen {
+    /// Whether it is an event whose traits meet the condition.
+    pub(super) fn has(&self, condition: impl Fn(&Traits) -> bool) -> bool {
+        self.event.is_some_and(|event| condition(event.traits()))
+    }
+
+    /// What counts of a result for the use of this Redis.
+    pub(super) fn for_use(&self, found: Found) -> Found {
+        if self.may_lose_data && found == Found::Fate(survival::Fate::Loses) { Found::Fate(survival::Fate::Keeps) } else { found }
+    }
+
+    /// Whether a replica took over and clients followed it.
+    pub(super) fn fails_over(&self) -> bool {
+        self.has(|traits| traits.master == Some(Master::Down)) && self.found == Found::Fate(survival::Fate::Keeps) && self.errors.is_empty()
+    }
+
+    /// Worse if a worker that listened again no longer does; unknown if one was not tested.
+    pub(super) fn turn_of_workers(&self, old: Option<&Self>) -> Option<Turn> {
+        let listened = || old.iter().flat_map(|old| &old.workers).filter(|(_, listens)| **listens == Some(true));
+        let is_now = |state| listened().any(|(name, _)| self.workers.get(name) == Some(&state));
+        let has_none_left = listened().next().is_some() && self.workers.values().all(Option::is_none);
+        let is_open = is_now(None) || has_none_left || self.untested && !self.workers.is_empty();
+        if is_now(Some(false)) { Some(Turn::Worse) } else { is_open.then_some(Turn::Unknown) }
+    }
+
+    pub(super) fn into_change(self, system: &str, before: Option<Found>, turn: Turn, findings: Vec<usize>) -> Change {
+        let (subject, _, what) = self.key;
+        Change {
+            system: system.to_owned(),
+            subject,
+            what,
+            before,
+            after: Some(self.found),
+            turn,
+            why: self.why,
+            place: self.place,
+            findings,
+        }
+    }
+
+    /// Fates decide, unless there is an error.
+    pub(super) fn turn(&self, before: Option<Found>, has_new_error: bool) -> Turn {
+        let turn = match Turn::of(before, Some(self.found)) {
+            Turn::Better => Turn::Better,
+            _ => Turn::of(before.map(|before| self.for_use(before)), Some(self.for_use(self.found))),
+        };
+        // A base that was not tried or did not start could not show the error.
+        let was_hidden = matches!(before, Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts)));
+        match turn {
+            _ if self.accepted => Turn::Accepted,
+            // Whether the old Redis saves before a force-deleted pod is replaced is a race.
+            Turn::Worse
+                if self.has(|traits| traits.replacement == Some(Replacement::Forced))
+                    && self.errors.is_empty()
+                    && self.observed == [rule_ids::PODS_OVERLAP] =>
+            {
+                Turn::AsBad
+            }
+            _ if self.errors.is_empty() => turn,
+            _ if has_new_error && !was_hidden => Turn::Worse,
+            // Whether a Redis comes back from the same error at a limit is a matter of timing.
+            Turn::Worse if !has_new_error && self.event.is_some_and(Event::is_on_request) => Turn::AsBad,
+            Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
+            _ if has_new_error => turn,
+            _ if before.is_none() => Turn::NewAndBad,
+            _ if before == Some(self.found) => Turn::AsBad,
+            _ => turn,
+        }
+    }
+}
+
+/// What a verdict says of each Redis at each event, and of each guarantee of a document.
+pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
+    let mut all = Vec::new();
+    let reported = verdict.findings();
+    for redis in verdict.survivals() {
+        let any_tried = redis.results.values().any(|result| result.fate != survival::Fate::NotTried);
+        for (event, result) in &redis.results {
+            let findings = result.explained_by(&reported);
+            let own = || findings.iter().map(|&index| &reported[index].finding);
+            let errors = || own().filter(|finding| finding.severity == Severity::Error);
+            let mut causes: Vec<_> = result.causes.iter().map(|&cause| redis.causes[cause].clone()).collect();
+            if causes.is_empty() {
+                causes.extend(
+                    own()
+                        .filter(|finding| {
+                            finding.severity > Severity::Warning && result.reason.is_none() || finding.severity == Severity::Error
+                        })
+                        .map(|error| survival::Cause { text: error.text.clone(), place: error.place.clone() }),
+                );
+            }
+            // The result of a stalled machine says nothing about the change.
+            let is_broken = result.standing == Standing::Broken;
+            let reason = result.reason.or(result.details.stalled.as_deref().filter(|_| is_broken));
+            let optional = event.spec().needs.has_several_pods() || event.is_on_request() || event.spec().needs == Needs::Restore;
+            let mut connections = BTreeMap::new();
+            for attempt in result.details.connections.iter().filter(|attempt| attempt.result == Reach::Works || attempt.result.fails()) {
+                for client in &attempt.clients {
+                    *connections.entry((client.clone(), attempt.setting.clone())).or_insert(true) &= !attempt.result.fails();
+                }
+            }
+            let proven = || own().filter(|finding| finding.basis == Basis::Observed);
+            all.push(Seen {
+                key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),
+                found: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
+                why: causes.iter().map(ToString::to_string).chain(reason.map(str::to_owned)).collect(),
+                place: causes.into_iter().find_map(|cause| cause.place),
+                errors: errors().map(|error| error.id.clone()).collect(),
+                observed: proven().filter(|finding| finding.severity == Severity::Warning).map(|finding| finding.id.clone()).collect(),
+                untested: own().any(|finding| finding.severity == Severity::Untested),
+                unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
+                accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
+                may_lose_data: result.details.purpose.as_ref().is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
+                connections,
+                workers: result.details.workers.iter().map(|one| (one.workload.clone(), one.listens.verdict())).collect(),
+                blocker: None,
+                findings,
+                optional,
+                event: Some(*event),
+                inapplicable: optional && any_tried && result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven,
+            });
+        }
+    }
+    let bypassed = verdict.bypassed_fault();
+    let of_documents = |guarantee: &Guarantee<'_>| guarantee.scenarios.iter().any(|scenario| scenario.survival.is_none());
+    for guarantee in verdict.guarantees().into_iter().filter(of_documents) {
+        let key = (guarantee.id.clone(), guarantee.feature.to_owned(), guarantee.promise.to_owned());
+        let mut scenarios = guarantee.scenarios.clone();
+        scenarios.sort_by_key(|scenario| (scenario.outcome == Outcome::Passed, scenario.is_blocked()));
+        let place = scenarios.iter().find_map(|scenario| scenario.manifests.first().cloned());
+        let bypassed = bypassed.filter(|(scenario, _)| scenario.guarantee == guarantee.id && guarantee.standing != Standing::Violated);
+        let blocked = bypassed.map(|(scenario, _)| scenario).or(guarantee.blocked_by());
+        let (standing, why) = match bypassed {
+            Some((_, cause)) => (Standing::Violated, vec![format!("{BLOCKED}{}", cause.text)]),
+            None => (guarantee.standing, reasons(&Guarantee { scenarios, ..guarantee })),
+        };
+        all.push(Seen {
+            key,
+            event: None,
+            found: Found::Standing(standing),
+            why,
+            place,
+            findings: Vec::new(),
+            blocker: blocked.map(|scenario| Finding::blocker(scenario.first_line(), scenario.manifests.first().cloned())),
+            errors: Vec::new(),
+            observed: Vec::new(),
+            connections: BTreeMap::new(),
+            workers: BTreeMap::new(),
+            untested: false,
+            unstarted: false,
+            accepted: false,
+            may_lose_data: false,
+            optional: false,
+            inapplicable: false,
+        });
+    }
+    all
+}
+
+/// The first reason for which a promise does not hold.
+fn reasons(guarantee: &Guarantee<'_>) -> Vec<String> {
+    let first_reason =
+        guarantee.scenarios.iter().filter(|scenario| scenario.outcome.standing() == guarantee.standing).find_map(|scenario| {
+            if scenario.outcome == Outcome::Passed {
+                return None;
+            }
+            let blocked = if scenario.is_blocked() { BLOCKED } else { "" };
+            let place = scenario.manifests.first().map(|place| format!(" ({place})")).unwrap_or_default();
+            Some(format!("{blocked}{}{place}", scenario.first_line()))
+        });
+    first_reason.into_iter().collect()
+}
