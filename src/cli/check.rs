@@ -11,22 +11,30 @@ use crate::{
     base::redact::Redactor,
     config_file::Config,
     manifest::{
-        Index, ManifestError, Untested,
+        Index, ManifestError, ManifestSet, Object, Untested,
         applications::Applications,
-        compose::Names,
-        inventory::{Deployment, Kind, OnBuildError},
-        partly_unknown, unknowable,
+        compose::{Development, Names, is_for_development},
+        inventory::{Candidate, Deployment, Kind, OnBuildError},
+        normal, partly_unknown,
+        roles::Redis,
+        unknowable,
     },
-    report::{Listed, PREDICTED_FORMATS, Predicted, Style, evidence::Excerpts},
+    report::{Listed, PREDICTED_FORMATS, Predicted, Style, command_line, evidence::Excerpts},
     rules,
     scenario::selection::{near, problem_of},
     verdicts::{
         Exit, Reported,
         finding::{Basis, Finding, Severity},
+        outlook::Outlook,
     },
 };
 use clap::{Args, builder::PossibleValuesParser};
-use std::{io, path::PathBuf, thread};
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    thread,
+};
 
 /// Predict problems from the manifests alone, without starting anything.
 #[derive(Debug, Args)]
@@ -80,11 +88,32 @@ impl Check {
         let mut predicted =
             Predicted { strict: self.strict, verbose: self.verbose, without_redis: inventory.without_redis, ..Predicted::default() };
         predicted.remarks = inventory.remarks;
+        let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
+        let paths = self.paths.iter().map(|path| path.display().to_string());
+        let words: Vec<String> = paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
+        predicted.verify = command_line(["verify"].into_iter().chain(words.iter().map(String::as_str)));
         // The terminal only counts the hints.
-        let quotes_hints = self.format != "text" || !self.reports.is_empty();
-        for deployment in inventory.deployments {
-            check(deployment, &config, quotes_hints, &mut predicted)?;
-        }
+        let mut checker =
+            Checker { config: &config, quotes_hints: self.format != "text" || !self.reports.is_empty(), predicted, readers: Vec::new() };
+        // In a cluster, another deployment may bring the Redis.
+        let is_alone = inventory.deployments.iter().all(|deployment| deployment.candidate.kind == Kind::Compose);
+        // Compose files of one folder share their project and its network.
+        let projects = inventory.deployments.iter().filter(|deployment| deployment.candidate.kind == Kind::Compose);
+        let folder = |file: &Path| normal(&file.with_file_name(""));
+        let folders: BTreeSet<PathBuf> = projects.map(|project| folder(project.candidate.path())).collect();
+        let is_apart = |set: &&ManifestSet| {
+            if is_of_compose(set) { set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file))) } else { is_alone }
+        };
+        inventory.deployments.into_iter().try_for_each(|deployment| checker.check(deployment))?;
+        inventory.others.iter().filter(is_apart).for_each(|set| checker.check_clients(set));
+        let Checker { mut predicted, readers, .. } = checker;
+        rules::try_advice(
+            &readers,
+            &config,
+            predicted.findings.iter_mut().map(|reported| (reported.system.as_str(), &mut reported.finding)),
+        );
+        // The program is about to exit, which frees them faster.
+        readers.into_iter().for_each(|reader| std::mem::forget((reader.set, reader.roles, reader.applications)));
         predicted.findings.sort_by_key(|reported| rules::priority(&reported.finding));
         (predicted.hints, predicted.findings) = predicted.findings.into_iter().partition(|reported| reported.finding.is_hint);
         for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
@@ -95,65 +124,114 @@ impl Check {
     }
 }
 
-fn check(deployment: Deployment, config: &Config, quotes_hints: bool, predicted: &mut Predicted) -> Result<(), Problem> {
-    let (mut listed, mut redactor) = (Listed::of(&deployment), Redactor::default());
-    let Deployment { name: system, candidate, loaded, roles, .. } = deployment;
-    let names = loaded.as_ref().map(|(set, _)| Names::of(set)).unwrap_or_default();
-    let findings = match loaded {
-        Ok((set, releases)) => {
-            let index = Index::of(&set);
-            let (applications, mut findings) = thread::scope(|scope| {
-                scope.spawn(|| {
-                    redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
-                    redactor.objects(&set.compose_inputs());
-                    releases.teach_secrets(&redactor);
-                });
-                let applications = Applications::of(&index, &roles);
-                let findings = rules::check(&index, &roles, |redis| config.usage(&applications, redis));
-                (applications, findings)
-            });
-            applications.teach_secrets(&redactor);
-            if !releases.is_empty() {
-                let runtime = runtime()?;
-                for finding in &mut findings {
-                    let Some(redis) = rules::concerned(&roles, finding).next() else { continue };
-                    let facts = rules::Facts { set: &index, roles: &roles, redis, usage: &config.usage(&applications, redis) };
-                    runtime.block_on(rules::advise_values(&facts, &releases, finding, &redactor));
-                }
+fn is_of_compose(set: &ManifestSet) -> bool {
+    set.objects.iter().any(Object::is_of_compose)
+}
+
+/// Collects the report.
+struct Checker<'c> {
+    config: &'c Config,
+    quotes_hints: bool,
+    predicted: Predicted,
+    readers: Vec<rules::Reader>,
+}
+
+impl Checker<'_> {
+    fn check(&mut self, deployment: Deployment) -> Result<(), Problem> {
+        let (config, mut listed, mut redactor) = (self.config, Listed::of(&deployment), Redactor::default());
+        let Deployment { name: system, candidate, loaded, roles, same, .. } = deployment;
+        let names = loaded.as_ref().map(|(set, _)| Names::of(set)).unwrap_or_default();
+        let is_overlay_for_development =
+            candidate.kind != Kind::Compose && same.iter().chain([&candidate]).map(Candidate::path).all(is_for_development);
+        let usage = |applications: &Applications, redis: &Redis| {
+            let mut usage = config.usage(applications, redis);
+            if is_overlay_for_development && usage.hides_findings && Development::Overlay.outweighs(usage.is_stated(), false) {
+                usage.development = Some(Development::Overlay);
             }
-            findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
-            listed.describe_applications(&index, &roles, &applications, config, &redactor);
-            let unknowable = unknowable(&index, &roles);
-            findings.extend(releases.untested.iter().chain(&unknowable).map(|Untested { subject, place, reason, .. }| {
-                Finding::not_tested(subject.clone(), format!("It was not tested: {reason}"), Some(place.clone()))
-            }));
-            listed.unknown.splice(..0, partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)));
-            predicted.remarks.extend(set.remarks.iter().map(|(place, words)| redactor.text(&format!("{place}: {words}"))));
-            // The program is about to exit, which frees them faster.
-            std::mem::forget((set, roles, applications));
-            findings
-        }
-        Err(error) if error.is_a_finding() || matches!(error, ManifestError::NotYaml { .. }) && !error.is_template() => {
-            vec![rules::failed_start(candidate.name(), error.to_string(), Some(error.place()))]
-        }
-        Err(error) => return Err(problem_of(error)),
-    };
-    predicted.deployments.push(listed);
-    let mut excerpts = Excerpts::default();
-    for mut finding in findings {
-        let file = finding.place.as_ref().map_or(candidate.path(), |place| place.file.as_path());
-        if let Some(waiver) = config.acceptance(&finding.id, file) {
-            (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
-        }
-        (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);
-        let line = finding.place.as_ref().filter(|_| quotes_hints || !finding.is_hint).and_then(|place| excerpts.read(place, &redactor));
-        predicted.findings.push(Reported {
-            of_compose: candidate.kind == Kind::Compose,
-            names: names.clone(),
-            ..Reported::new(finding, &system, line)
-        });
+            usage
+        };
+        let findings = match loaded {
+            Ok((set, releases)) => {
+                let index = Index::of(&set);
+                let (applications, (mut findings, outlook)) = thread::scope(|scope| {
+                    scope.spawn(|| {
+                        redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
+                        redactor.objects(&set.compose_inputs());
+                        releases.teach_secrets(&redactor);
+                    });
+                    let applications = Applications::of(&index, &roles);
+                    let predicted = rules::predict(&index, &roles, |redis| usage(&applications, redis));
+                    (applications, predicted)
+                });
+                applications.teach_secrets(&redactor);
+                if !releases.is_empty() {
+                    let runtime = runtime()?;
+                    for finding in &mut findings {
+                        let Some(redis) = rules::concerned(&roles, finding).next() else { continue };
+                        let facts = rules::Facts { set: &index, roles: &roles, redis, usage: &usage(&applications, redis) };
+                        runtime.block_on(rules::advise_values(&facts, &releases, finding, &redactor));
+                    }
+                }
+                findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
+                listed.outlook = outlook.into_iter().map(|one| Outlook { text: redactor.text(&one.text), ..one }).collect();
+                listed.describe_applications(&index, &roles, &applications, config, &redactor);
+                let unknowable = unknowable(&index, &roles);
+                findings.extend(releases.untested.iter().chain(&unknowable).map(|Untested { subject, place, reason, .. }| {
+                    Finding::not_tested(subject.clone(), format!("It was not tested: {reason}"), Some(place.clone()))
+                }));
+                listed.unknown.splice(..0, partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)));
+                self.predicted.remarks.extend(set.remarks.iter().map(|(place, words)| redactor.text(&format!("{place}: {words}"))));
+                let (set, applications, releases) = (set.into(), applications.into(), releases.into());
+                self.readers.push(rules::Reader { name: system.clone(), set, roles, applications, releases, redactor: redactor.clone() });
+                findings
+            }
+            Err(error) if error.is_a_finding() || matches!(error, ManifestError::NotYaml { .. }) && !error.is_template() => {
+                vec![rules::failed_start(candidate.name(), error.to_string(), Some(error.place()))]
+            }
+            Err(error) => return Err(problem_of(error)),
+        };
+        self.predicted.deployments.push(listed);
+        let origin = Origin { system: &system, path: candidate.path(), of_compose: candidate.kind == Kind::Compose, names };
+        self.report(findings, &origin, &redactor);
+        Ok(())
     }
-    Ok(())
+
+    /// Reports the clients of a set that has no Redis.
+    fn check_clients(&mut self, set: &ManifestSet) {
+        let index = Index::of(set);
+        let applications = Applications::without_redis(&index);
+        let mut findings = rules::without_redis(&index, &applications);
+        let Some(path) = findings.iter().find_map(|finding| finding.place.clone()).map(|place| place.file) else { return };
+        findings.iter_mut().for_each(|finding| finding.is_hint &= !self.config.all_findings);
+        let redactor = Redactor::of(set.objects.iter().map(|object| &object.json));
+        redactor.objects(&set.compose_inputs());
+        applications.teach_secrets(&redactor);
+        let origin = Origin { system: &path.display().to_string(), path: &path, of_compose: is_of_compose(set), names: Names::of(set) };
+        self.report(findings, &origin, &redactor);
+    }
+
+    fn report(&mut self, findings: Vec<Finding>, origin: &Origin<'_>, redactor: &Redactor) {
+        let mut excerpts = Excerpts::default();
+        for mut finding in findings {
+            let file = finding.place.as_ref().map_or(origin.path, |place| place.file.as_path());
+            if let Some(waiver) = self.config.acceptance(&finding.id, file) {
+                (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
+            }
+            (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);
+            let place = finding.place.as_ref().filter(|_| self.quotes_hints || !finding.is_hint);
+            let line = place.and_then(|place| excerpts.read(place, redactor));
+            let reported = Reported::new(finding, origin.system, line);
+            self.predicted.findings.push(Reported { of_compose: origin.of_compose, names: origin.names.clone(), ..reported });
+        }
+    }
+}
+
+/// The set that findings are from.
+struct Origin<'o> {
+    system: &'o str,
+    path: &'o Path,
+    of_compose: bool,
+    names: Names,
 }
 
 /// Explain a rule: its reason, an example and the fix.

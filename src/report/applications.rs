@@ -2,10 +2,7 @@
 
 use crate::{
     survival::observation::{Attempt, Reach},
-    verdicts::{
-        finding::Basis,
-        survival::{Details, Survivals},
-    },
+    verdicts::{finding::Basis, survival::Survivals},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,12 +17,18 @@ pub(super) fn first_lines(mut lines: Vec<String>, all: bool) -> Vec<String> {
     lines
 }
 
-/// Why writes are lost, where only a hint explains it and nothing says that they may be.
-fn causes_in_hints(redis: &Survivals<'_>) -> BTreeSet<String> {
-    let is_hinted = |details: &Details| details.findings.iter().any(|finding| finding.is_hint && finding.basis == Basis::Observed);
-    let hinted =
-        redis.results.values().map(|result| result.worst).filter(|worst| !worst.details.may_lose_data && is_hinted(&worst.details));
-    hinted.flat_map(|worst| &worst.causes).map(|cause| format!("Writes are lost because {cause}.")).collect()
+/// Why writes are lost and how to keep them, where only a hint explains it and nothing says that they may be.
+fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
+    let (mut causes, mut advice) = (BTreeSet::new(), BTreeSet::new());
+    for worst in redis.results.values().map(|result| result.worst).filter(|worst| !worst.details.may_lose_data && !worst.causes.is_empty())
+    {
+        let Some(hint) = worst.details.findings.iter().find(|finding| finding.is_hint && finding.basis == Basis::Observed) else {
+            continue;
+        };
+        causes.extend(worst.causes.iter().map(|cause| format!("Writes are lost because {cause}.")));
+        advice.extend(hint.fix.as_ref().map(|fix| format!("Advice: {}", fix.text)));
+    }
+    causes.into_iter().chain(advice).collect()
 }
 
 /// Connections that fail have findings instead.

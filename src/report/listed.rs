@@ -10,6 +10,7 @@ use crate::{
         compose::Development,
         inventory::{Candidate, Deployment, Inventory},
     },
+    verdicts::outlook::Outlook,
 };
 use serde::Serialize;
 use std::fmt::Write as _;
@@ -26,6 +27,9 @@ pub(crate) struct Listed {
     pub(super) same: Vec<String>,
     /// What in it cannot run, each with the reason.
     untested: Vec<String>,
+    /// What each Redis keeps, and who reaches it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) outlook: Vec<Outlook>,
     /// The settings that the manifests do not show, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unknown: Vec<String>,
@@ -56,6 +60,7 @@ impl Listed {
             redis: redis.clone(),
             same: same.iter().map(Candidate::name).collect(),
             untested,
+            outlook: Vec::new(),
             unknown: Vec::new(),
             uses: Vec::new(),
             external: Vec::new(),

@@ -27,6 +27,8 @@ pub(crate) struct Predicted {
     /// For each path without a Redis, what was looked at.
     pub(crate) without_redis: Vec<String>,
     pub(crate) remarks: Vec<String>,
+    /// The command that tests the same manifests.
+    pub(crate) verify: String,
     pub(crate) verbose: bool,
     /// Warnings fail too, unless they are accepted.
     pub(crate) strict: bool,
@@ -74,14 +76,20 @@ fn counts(faults: &[Shared<'_>], system: Option<&str>) -> String {
     format!("{}, {}{}", plural(count(Severity::Error), "error"), plural(count(Severity::Warning), "warning"), untested.unwrap_or_default())
 }
 
-/// One line for each deployment, with what is known and unknown of it. A short report says each thing once.
+/// One line for each deployment and for each of its Redis, with what is known and unknown of it. A short report says each thing once.
 fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
-    let (all, verbose) = (&predicted.deployments, predicted.verbose);
+    let (mut all, verbose) = (Vec::from_iter(&predicted.deployments), predicted.verbose);
+    // Those without a Redis have said it all in a finding.
+    all.sort_by_key(|deployment| deployment.outlook.is_empty());
     let (shown, others) = all.split_at(if verbose || all.len() <= MOST_DEPLOYMENTS + 1 { all.len() } else { MOST_DEPLOYMENTS });
     let (mut out, mut said) = (String::new(), BTreeSet::new());
-    for deployment in shown {
+    for (index, deployment) in shown.iter().enumerate() {
         let same = (!deployment.same.is_empty()).then(|| format!(" · same Redis in {}", inert(&deployment.same.join(", "))));
-        let _ = writeln!(out, "{} · {}{}", deployment.title(style), counts(faults, Some(&deployment.name)), same.unwrap_or_default());
+        let (title, counts, outlook) = (deployment.title(style), counts(faults, Some(&deployment.name)), &deployment.outlook);
+        let is_said = !verbose && !outlook.is_empty() && shown[..index].last().is_some_and(|above| above.outlook == *outlook);
+        let _ = writeln!(out, "{title} · {counts}{}{}", same.unwrap_or_default(), if is_said { " · keeps the same" } else { "" });
+        let lines = outlook.iter().filter(|_| !is_said).map(|outlook| outlook.text.clone()).collect();
+        out.extend(first_lines(lines, verbose).iter().map(|line| format!("{}\n", style.wrap(&format!("  {}", inert(line)), 0, 4))));
         let details = [("use", &deployment.uses), ("unknown", &deployment.unknown), ("external", &deployment.external)];
         for (name, lines) in details.into_iter().filter(|(name, _)| verbose || all.len() <= MOST_IN_DETAIL || *name == "unknown") {
             let new = lines.iter().filter(|line| verbose || said.insert(*line)).cloned().collect();
@@ -105,7 +113,9 @@ fn text(predicted: &Predicted, style: &Style) -> String {
         out.extend(remarks::short(&predicted.distinct_remarks(), predicted.verbose).iter().map(|remark| format!("  {}\n", inert(remark))));
     }
     let Ending { exit, reason } = predicted.exit();
-    format!("{out}\nchecked (exit {}): {}\n", exit.code(), inert(&reason)).trim_start().to_owned()
+    let has_redis = predicted.deployments.iter().any(|deployment| !deployment.redis.is_empty());
+    let offer = if has_redis { format!("; to test it, run: {}", inert(&predicted.verify)) } else { String::new() };
+    format!("{out}\nchecked (exit {}): {}{offer}\n", exit.code(), inert(&reason)).trim_start().to_owned()
 }
 
 /// Each fault, with the overlays that have it too because they give the same Redis.

@@ -3,7 +3,7 @@
 use crate::{
     base::products,
     manifest::{
-        Object, Workload, is_built_in,
+        Object, Place, Workload, is_built_in,
         json::{every_text, labels, list, text},
         roles::{Server, Volume},
     },
@@ -72,8 +72,21 @@ impl Facts<'_> {
         self.set.get(&meant.next().filter(|_| meant.next().is_none())?.key())
     }
 
+    /// The name and the line of a claim of its pod that no container mounts, and that is named for no other purpose.
+    pub(super) fn unmounted_claim(&self, server: &Server) -> Option<(&str, Place)> {
+        let workload = self.workload(server)?;
+        let (name, pointer, _) = workload.unmounted().into_iter().find(|(name, _, volume)| {
+            let claim = volume["persistentVolumeClaim"]["claimName"].as_str().or(volume["metadata"]["name"].as_str());
+            claim.is_some_and(|claim| ![claim, *name].into_iter().flat_map(words).any(|word| Volume::OTHER_FILES.contains(&word)))
+        })?;
+        Some((name, workload.object.place_of(&pointer)))
+    }
+
     /// Names the claim that was meant for the data. Empty if there is none.
     pub(super) fn unused_claim(&self, server: &Server) -> String {
+        if let Some((name, place)) = self.unmounted_claim(server) {
+            return format!("; no container mounts the volume {name} ({}:{})", place.file.display(), place.line);
+        }
         self.meant_claim(server).map_or_else(String::new, |claim| {
             format!("; claim {} is mounted by nothing ({}:{})", claim.name(), claim.place.file.display(), claim.place.line)
         })

@@ -26,7 +26,7 @@ mod uses;
 mod workers;
 
 use crate::{
-    manifest::{Edit, Place, Source, roles::Redis},
+    manifest::{Edit, LooseEnd, Place, Source, roles::Redis},
     rules::{
         context::Context,
         draft::Draft,
@@ -35,6 +35,7 @@ use crate::{
         signs::{Account, Sign},
     },
     survival::{
+        Event,
         observation::Observation,
         result::{Symptom, SymptomKind},
     },
@@ -42,10 +43,10 @@ use crate::{
 };
 pub(crate) use category::Category;
 pub(crate) use causes::Exposure;
-pub(crate) use checks::check;
+pub(crate) use checks::{check, predict, without_redis};
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
-pub(crate) use repairs::{Shift, advise_values, concerned, guard, repair, repaired};
+pub(crate) use repairs::{Reader, Shift, advise_values, concerned, guard, new_findings, repair, repaired, try_advice};
 pub(crate) use stand_ins::{Lack, StandIn};
 pub(crate) use start::{repaired_build, repaired_in_copy};
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
@@ -69,10 +70,16 @@ struct Rule {
     explain_sign: fn(&Facts<'_>, &Sign<'_>) -> Option<Explanation>,
     /// A risk that only `check` reports. `verify` learns by running whether it is real.
     check: fn(&Facts<'_>) -> Option<Explanation>,
+    /// The same for something that the manifests declare at one end only.
+    explain_end: fn(&Facts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
+    /// The events at which only a run can show that Redis keeps its data, if this cause is predicted.
+    doubts: &'static [Event],
     /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly does. See `checks/tests.rs`.
     example: Option<[&'static str; 2]>,
     /// The edits that `fix` tries. Advice takes its cautions and its Helm values from them.
     repair: Option<Repair>,
+    /// Edits that follow its advice where `fix` knows none. They are only tried in memory, so they may invent a value.
+    sketch: Option<Repair>,
 }
 
 type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
@@ -89,8 +96,11 @@ impl Rule {
         inspect: |_, _| Vec::new(),
         explain_sign: |_, _| None,
         check: |_| None,
+        explain_end: |_, _| None,
+        doubts: &[],
         example: None,
         repair: None,
+        sketch: None,
     };
 
     fn all() -> impl Iterator<Item = &'static Self> {

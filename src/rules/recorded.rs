@@ -7,14 +7,17 @@ use crate::{
         signs::{Account, SignKind},
     },
     survival::{
-        Capacity, Fate, Severity,
+        Capacity, Event, Fate, Severity,
         check::check,
         observation::Observation,
-        result::SymptomKind,
+        result::{Symptom, SymptomKind},
         topology::Expected,
         view::{ProblemKind, State},
     },
-    verdicts::finding::{Basis, Finding},
+    verdicts::{
+        finding::{Basis, Finding},
+        outlook::Kept,
+    },
 };
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -61,6 +64,16 @@ async fn findings(name: &str, observation: &Observation) -> Vec<Finding> {
     let roles = Roles::of(&set);
     let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
     diagnose(&facts, observation, &check(observation).symptoms).findings
+}
+
+#[tokio::test]
+async fn sentinels_that_count_too_many_for_a_step_count_dead_ones() {
+    let set = ManifestSet::load(&Path::new(FOLDER).join("sentinel-ghosts")).await.expect("a set");
+    let (roles, symptom) = (Roles::of(&set), Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: String::new() });
+    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let mut findings = diagnose(&facts, &recorded("sentinel-ghosts", "failover"), &[symptom]).findings;
+    findings.retain(|finding| finding.severity == Severity::Error);
+    assert_eq!(findings.iter().map(|finding| finding.id.as_str()).collect::<Vec<_>>(), ["sentinel-counts-dead-peers"]);
 }
 
 #[tokio::test]
@@ -144,6 +157,32 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
         }
     }
     assert!(decided >= 5, "only {decided} errors of verify are predicted under their id");
+}
+
+/// A run that tried nothing agrees with "unknown" only. Events such as a failover are not in the line.
+#[tokio::test]
+async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
+    let mut agreed = Vec::new();
+    for file in fs::read_dir(format!("{FOLDER}/observations")).expect("the recordings") {
+        let file = file.expect("a file").file_name().into_string().expect("a name");
+        let [name, event, _] = file.split('.').collect::<Vec<_>>()[..] else { panic!("{file}") };
+        let (set, observation) = (ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"), recorded(name, event));
+        let outlook = super::predict(&Index::of(&set), &Roles::of(&set), |_| Usage::default()).1.remove(0);
+        let kept = match event.parse::<Event>().expect("an event") {
+            Event::ContainerTerminated => outlook.restart,
+            Event::ContainerKilled | Event::NodeRebooted => outlook.kill,
+            Event::Rollout | Event::PodDeleted | Event::NodeDrained => outlook.rollout,
+            _ => continue,
+        };
+        let expected = match kept {
+            Kept::All => Fate::Keeps,
+            Kept::LastSnapshot | Kept::Nothing => Fate::Loses,
+            Kept::Unknown => continue,
+        };
+        assert_eq!(check(&observation).fate, expected, "{file}: {}", outlook.text);
+        agreed.push(kept);
+    }
+    assert!(agreed.len() >= 8 && [Kept::All, Kept::LastSnapshot, Kept::Nothing].iter().all(|kept| agreed.contains(kept)), "{agreed:?}");
 }
 
 #[test]

@@ -12,6 +12,7 @@ pub mod history;
 mod limits;
 pub(crate) mod mistakes;
 mod mutation;
+pub(crate) mod outlook;
 mod qualifier;
 pub(crate) mod rule_ids;
 mod stored;

@@ -2,6 +2,7 @@
 
 pub(super) mod concern;
 pub(super) mod difference;
+pub(super) mod ends;
 pub(super) mod job_libraries;
 pub(crate) mod operator;
 pub(super) mod relevant;

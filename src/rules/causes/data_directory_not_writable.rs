@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Edit, gives_disks, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{view::ProblemKind, wordings::Logged},
+    survival::{Event, view::ProblemKind, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
 
@@ -15,6 +15,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `fsGroup` in the pod's `securityContext` to the group that Redis runs as.",
     confirm,
     check,
+    doubts: Event::ALL,
     example: Some(["pod: {securityContext: {runAsUser: 1000}}", "pod: {securityContext: {runAsUser: 1000, fsGroup: 1000}}"]),
     repair: Some(repair),
     ..Rule::UNKNOWN

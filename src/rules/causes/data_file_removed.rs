@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Edit, Place},
     rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::wordings::Logged,
+    survival::{Event, wordings::Logged},
     verdicts::finding::Finding,
 };
 
@@ -14,6 +14,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Keep the data files between runs: do not remove or move them at the start.",
     confirm,
     check,
+    doubts: Event::ALL,
     example: Some([
         "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/dump.rdb']}]}",
         "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/temp-1.tmp']}]}",

@@ -1,7 +1,7 @@
 //! The data directory is in the container itself.
 
 use crate::{
-    manifest::{Edit, roles::Volume},
+    manifest::{Edit, Source, roles::Volume},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::persistence::Storage,
     verdicts::finding::Finding,
@@ -48,8 +48,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (append_only, saves) = facts.persistence().filter(|_| data.volume == Volume::Container && facts.redis.unknown_dir.is_none())?;
     let Some(mount) = claim_mount(facts) else {
         let what = if append_only { "the append-only file" } else { "the data" };
-        let matters = append_only || facts.usage.needs_data() && !facts.redis.replicates;
-        return matters.then(|| facts.warn(format!("{what} goes with the container: {} is on no volume", data.dir)));
+        let (server, may_matter) = (&facts.redis.server, facts.usage.needs_data() || saves && facts.usage.kind().is_none());
+        if !append_only && (!may_matter || facts.redis.replicates) {
+            return None;
+        }
+        let explanation = facts.warn(format!("{what} goes with the container: {} is on no volume{}", data.dir, facts.unused_claim(server)));
+        let Some((name, place)) = facts.unmounted_claim(server) else { return Some(explanation) };
+        let fix = format!("Mount the volume {name} at {}. Copy the data first: the new directory starts empty.", data.dir);
+        return Some(explanation.at(place).fix(fix).fails(Source::inferred("that volume is meant for the data")));
     };
     let explanation = facts.warn(format!("the claim keeps nothing: the data directory {} is on no volume", data.dir));
     let explanation = explanation.at(container.workload.object.place_of(&mount));
@@ -62,6 +68,12 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, workload) = (&facts.redis.server, facts.workload(&facts.redis.server)?);
     if let Some(mount) = claim_mount(facts) {
         return Some(vec![Edit::set(workload.object, &mount, directory)]);
+    }
+    if let Some((name, _)) = facts.unmounted_claim(server) {
+        let mount = facts.push(&format!("{}/volumeMounts", server.id.pointer), json!({"name": name, "mountPath": directory}))?;
+        // Several pods must not share a claim.
+        let is_own = facts.pods() == 1 || workload.claim_template(name).is_some();
+        return is_own.then(|| [mount].into_iter().chain(facts.recreate()).chain(facts.fs_group()).collect());
     }
     let is_free = |name: &&str| workload.volume(name).or_else(|| workload.claim_template(name)).is_none();
     let name = ["data", "redis-data"].into_iter().find(is_free).filter(|_| !facts.is_compose(server))?;

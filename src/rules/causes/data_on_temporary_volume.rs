@@ -1,7 +1,7 @@
 //! The volume of the data directory does not outlive the event.
 
 use crate::{
-    manifest::{Edit, roles::Volume},
+    manifest::{Edit, Source, roles::Volume},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{events::Destroys, persistence::Storage},
     verdicts::finding::Finding,
@@ -62,17 +62,21 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         let explanation = facts.warn(format!("the volume at {path} keeps nothing: Redis writes its data to {}", data.dir));
         return Some(explanation.at(place).fix(move_mount(&data.dir)).fails(facts.start_source()));
     }
-    // An emptyDir that somebody mounted for snapshots was meant to keep something.
-    let is_meant = saves && facts.usage.kind().is_none() && !facts.is_compose(&facts.redis.server);
+    let may_matter = saves && facts.usage.kind().is_none();
     let what = if append_only { "the append-only file" } else { "the data" };
     let is_temporary = matches!(data.volume, Volume::EmptyDir { .. })
         && facts.redis.unknown_dir.is_none()
-        && (append_only || is_meant || facts.usage.needs_data())
+        && (append_only || may_matter || facts.usage.needs_data())
         && !facts.redis.replicates;
     let workload = facts.workload(&facts.redis.server).filter(|_| is_temporary)?;
     let volume = workload.object.str_at(&format!("{}/name", data.mount)).and_then(|name| workload.volume(name));
     let place = volume.map_or_else(|| data.place.clone(), |(pointer, _)| workload.object.place_of(&pointer));
-    Some(facts.warn(format!("{what} goes with the pod: {} is on a temporary volume", data.dir)).at(place))
+    let why = format!("{what} goes with the pod: {} is on a temporary volume{}", data.dir, facts.unused_claim(&facts.redis.server));
+    let explanation = facts.warn(why).at(place);
+    Some(match facts.unmounted_claim(&facts.redis.server) {
+        Some(_) => explanation.fails(Source::inferred("that volume is meant for the data")),
+        None => explanation,
+    })
 }
 
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -69,7 +69,7 @@ fn logged_resync<'a>(context: &Context<'a>, old: &Member) -> Option<&'a str> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_forgetful = !facts.sentinels().is_empty() && facts.persistence()? == (false, false);
+    let is_forgetful = facts.is_watched() && facts.persistence()? == (false, false);
     is_forgetful.then(|| {
         facts.warn_of("save", "a master that restarts before the Sentinels notice would wipe its replicas: it writes nothing to disk")
     })

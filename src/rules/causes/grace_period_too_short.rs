@@ -3,7 +3,7 @@
 use crate::{
     manifest::Edit,
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::{capacity::size, result::Limit, wordings::Logged},
+    survival::{Event, capacity::size, result::Limit, wordings::Logged},
     verdicts::finding::Finding,
 };
 use serde_json::Value;
@@ -15,6 +15,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
     fix: "Raise `terminationGracePeriodSeconds`.",
     confirm,
     check,
+    doubts: &[Event::ContainerTerminated, Event::Rollout],
     example: Some([
         "redis.conf: |\n  appendonly no\n  maxmemory 8gb",
         "redis.conf: |\n  appendonly no\n  maxmemory 8gb\npod: {terminationGracePeriodSeconds: 300}",

@@ -38,8 +38,7 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_split =
-        facts.pods() > 1 && !facts.redis.replicates && facts.known("cluster-enabled", "no")? == "no" && facts.sentinels().is_empty();
+    let is_split = facts.pods() > 1 && !facts.redis.replicates && facts.known("cluster-enabled", "no")? == "no" && !facts.is_watched();
     let service = facts.redis.server.services.iter().find(|service| is_split && !service.headless)?;
     let why =
         format!("the {} pods behind Service {} do not replicate: a client may not find what it wrote", facts.pods(), service.key.name);

@@ -47,7 +47,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_manual = facts.redis.server.config.setting("replicaof").is_some() && facts.roles.sentinels.is_empty();
+    let is_manual = facts.redis.server.config.setting("replicaof").is_some() && facts.has_no_sentinel_anywhere();
     is_manual.then(|| {
         facts
             .warn_of("replicaof", "nothing would promote a replica if the master fails: there are no Sentinels")

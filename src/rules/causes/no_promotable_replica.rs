@@ -42,7 +42,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_barred = !facts.sentinels().is_empty() && facts.known("replica-priority", "100")? == "0";
+    let is_barred = facts.is_watched() && facts.known("replica-priority", "100")? == "0";
     is_barred.then(|| facts.warn_of("replica-priority", "the Sentinels would never promote these replicas: replica-priority is 0"))
 }
 

@@ -1,7 +1,7 @@
 //! The kernel kills a container that exceeds its memory limit.
 
 use crate::{
-    manifest::{Edit, Source},
+    manifest::{Edit, Source, applications::Use},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         Event,
@@ -59,7 +59,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     if thousandths(facts).is_some() || maxmemory.is_some_and(|maxmemory| maxmemory < limit / 10 * 9) {
         return Vec::new();
     }
-    let matters = maxmemory.is_some() || facts.usage.needs_data() || super::memory_unbounded::grows(facts);
+    let matters = maxmemory.is_some() || facts.usage.kind().is_some_and(|kind| kind != Use::Cache) || super::memory_unbounded::grows(facts);
     vec![explain(facts.warn("Redis may be OOM-killed"), facts, maxmemory, limit).of_event(Event::MemoryFull).hint_if(!matters)]
 }
 

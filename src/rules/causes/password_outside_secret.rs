@@ -29,12 +29,15 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
                 .flatten()
                 .any(|(key, _)| key.ends_with(".conf"))
         });
+    if is_in_secret {
+        return None;
+    }
     // A script may put the value of a Secret into a template.
     let (workload, value) = (&facts.redis.server.id.workload, password.value.as_deref()?);
     let mut texts = Vec::new();
     let maps = facts.set.of_kind("ConfigMap", &workload.namespace);
     maps.iter().copied().chain(facts.set.get(workload)).for_each(|object| every_text(&object.json, &mut texts));
-    (!is_in_secret && texts.iter().any(|text| text.contains(value))).then(|| {
+    texts.iter().any(|text| text.contains(value)).then(|| {
         facts.warn("the password is in the workload or a ConfigMap, which more users can read than a Secret").at(password.place.clone())
     })
 }

@@ -45,7 +45,9 @@ pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_unused = facts.persistence()? == (false, false) && facts.redis.data.volume.outlives_the_pod();
+    let may_save = facts.has_shutdown_flag("save")
+        || facts.value("lifecycle/preStop").is_some_and(|hook| hook.to_string().to_lowercase().replace("nosave", "").contains("save"));
+    let is_unused = facts.persistence()? == (false, false) && facts.redis.data.volume.outlives_the_pod() && !may_save;
     is_unused.then(|| facts.warn_of("save", "the volume keeps nothing: appendonly is off and save is empty").endangers_data())
 }
 

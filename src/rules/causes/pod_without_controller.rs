@@ -2,7 +2,7 @@
 
 use crate::{
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::{result::SymptomKind, view::ProblemKind},
+    survival::{Event, result::SymptomKind, view::ProblemKind},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -12,6 +12,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Run Redis in a StatefulSet. Keep its claim, or copy the data first.",
     confirm,
     check,
+    doubts: &[Event::Rollout],
     example: Some(["kind: Pod", "kind: StatefulSet"]),
     ..Rule::UNKNOWN
 };

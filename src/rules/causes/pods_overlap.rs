@@ -1,9 +1,10 @@
 //! The new pod runs before the old one has stopped.
 
+use super::rollout_waits_for_volume;
 use crate::{
     manifest::Edit,
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::{events::Replacement, result::SymptomKind, wordings::Logged},
+    survival::{Event, events::Replacement, result::SymptomKind, wordings::Logged},
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 
@@ -15,6 +16,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
     confirm,
     check,
+    doubts: &[Event::Rollout],
     example: Some(["kind: Deployment", "kind: Deployment\nspec: {strategy: {type: Recreate}}"]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -64,14 +66,19 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let object = facts.object().filter(|object| object.kind() == "Deployment" && !object.is_of_compose() && facts.is_persistent())?;
-    let overlaps =
-        object.str_at("/spec/strategy/type") != Some("Recreate") && object.at("/spec/strategy/rollingUpdate/maxSurge") != Some(&0.into());
-    overlaps.then(|| {
-        facts
-            .warn("a rollout would start the new pod on the volume of the old one, which still writes")
-            .at(object.place_of("/spec/strategy"))
-    })
+    let place = || Some(facts.object()?.place_of("/spec/strategy"));
+    if !rollout_waits_for_volume::starts_new_pod_first(facts) || rollout_waits_for_volume::check(facts).is_some() {
+        return None;
+    }
+    if facts.is_persistent() {
+        return Some(facts.warn("a rollout would start the new pod on the volume of the old one, which still writes").at(place()));
+    }
+    let service = facts.redis.server.services.first().filter(|_| facts.pods() == 1 && !facts.redis.replicates)?;
+    let why = format!(
+        "a rollout would put two Redis behind Service {}: clients of one miss the keys and messages of the other",
+        service.key.name
+    );
+    Some(facts.warn(why).at(place()).hint_if(true))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

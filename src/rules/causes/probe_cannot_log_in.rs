@@ -18,20 +18,28 @@ pub(super) const RULE: Rule = Rule {
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let has_users = ["user", "aclfile"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
-    let Some(password) = facts.known("requirepass", "").filter(|password| !password.is_empty() && !has_users) else { return Vec::new() };
+    if has_users || facts.redis.password.is_none() {
+        return Vec::new();
+    }
+    let password = facts.known("requirepass", "");
     ["readinessProbe", "livenessProbe", "startupProbe"].into_iter().filter_map(|probe| explain(facts, probe, password)).take(1).collect()
 }
 
-fn explain(facts: &Facts<'_>, probe: &str, password: &str) -> Option<Explanation> {
+fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
     let (needs_pong, command) = (facts.needs_pong(probe)?, facts.value(probe)?["exec"]["command"].as_array()?);
+    let has_shell = command.iter().filter_map(Value::as_str).any(|word| word.ends_with("sh"));
     let command = command.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
     let mut words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     let given = words.find(|word| ["-a", "--pass"].contains(word)).and_then(|_| words.next());
     let has_variable =
         facts.set.environment(&facts.container(&facts.redis.server)?).iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
     let is_compose = facts.is_compose(&facts.redis.server);
+    let unfilled = given.filter(|given| Some(*given) != password).and_then(|given| unfilled(facts, given, has_shell));
     let what = match given {
-        _ if command.contains(['$', '@']) || command.contains(password) || command.contains("AUTH") => return None,
+        _ if let Some(what) = &unfilled => what.as_str(),
+        _ if command.contains(['$', '@']) || password.is_none_or(|password| command.contains(password)) || command.contains("AUTH") => {
+            return None;
+        }
         Some(_) => "another password than Redis",
         // A probe that only shows that the process runs is common, and harmless unless something waits for it.
         None if !has_variable && is_compose && facts.object()?.is_awaited() => "no password",
@@ -40,4 +48,15 @@ fn explain(facts: &Facts<'_>, probe: &str, password: &str) -> Option<Explanation
     let name = if is_compose { "healthcheck" } else { probe };
     let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
     Some(facts.warn_at(probe, format!("the {name} gets NOAUTH and {effect}: it has {what}")))
+}
+
+/// What a probe has in place of the password, if that is a variable of the container which nothing fills in.
+fn unfilled(facts: &Facts<'_>, word: &str, has_shell: bool) -> Option<String> {
+    let (container, name) = (facts.container(&facts.redis.server)?, word.strip_prefix('$')?.trim_matches(['$', '{', '}', '(', ')']));
+    facts.set.environment(&container).iter().find(|variable| variable.name == name)?;
+    if !word.starts_with("$(") {
+        return (!has_shell).then(|| format!("the variable {name} and no shell that fills it in"));
+    }
+    let is_literal = container.items("env").any(|(_, variable)| variable["name"] == name && variable["value"].is_string());
+    (!is_literal).then(|| format!("the variable {name}, and in a probe Kubernetes fills in only variables with a literal value"))
 }

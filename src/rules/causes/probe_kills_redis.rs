@@ -3,7 +3,7 @@
 use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{capacity::size, result::Limit, view::ProblemKind, wordings::Logged},
+    survival::{Event, capacity::size, result::Limit, view::ProblemKind, wordings::Logged},
     verdicts::finding::{Finding, FixKind},
 };
 use serde_json::json;
@@ -15,6 +15,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept `LOADING`.",
     confirm,
     check,
+    doubts: Event::ALL,
     example: Some([
         "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
         "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
@@ -69,10 +70,12 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let number = |field: &str, default| liveness[field].as_u64().unwrap_or(default);
     let seconds =
         number("initialDelaySeconds", 0).saturating_add(number("failureThreshold", 3).saturating_mul(number("periodSeconds", 10)));
-    let bytes = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set))?;
+    let capacity = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
     let is_guarded = facts.value("startupProbe").is_some() && facts.needs_pong("startupProbe") != Some(false);
-    let why = format!("the liveness probe may kill Redis while it loads: it allows {seconds} s for up to {}", size(bytes));
-    (!is_guarded && seconds < bytes / LOADED_PER_SECOND).then(|| facts.warn_at("livenessProbe", why).fixed_by(FixKind::NewStartupProbe))
+    let amount = capacity.map_or_else(|| "any amount of data".to_owned(), |bytes| format!("up to {}", size(bytes)));
+    let why = format!("the liveness probe may kill Redis while it loads: it allows {seconds} s for {amount}");
+    (!is_guarded && seconds < capacity.unwrap_or(USUAL_CAPACITY) / LOADED_PER_SECOND)
+        .then(|| facts.warn_at("livenessProbe", why).fixed_by(FixKind::NewStartupProbe).hint_if(capacity.is_none()))
 }
 
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
@@ -85,5 +88,7 @@ fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     Some(vec![facts.set_in_container("startupProbe", startup)?])
 }
 
+/// What a Redis without a limit is taken to hold.
+const USUAL_CAPACITY: u64 = 1 << 30;
 /// Bytes of small keys that a fast core loads.
 const LOADED_PER_SECOND: u64 = 200 << 20;

@@ -39,7 +39,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let follows = facts.redis.replicates || !facts.sentinels().is_empty();
+    let follows = facts.redis.replicates || facts.is_watched();
     let lacks_login = follows && facts.redis.password.is_some() && facts.known("masterauth", "")?.is_empty();
     let is_mentioned = || facts.mention(&facts.redis.server, &["masterauth", "primaryauth"]).is_some();
     let source = Source::inferred("the master has a password too, and nothing sets masterauth later");

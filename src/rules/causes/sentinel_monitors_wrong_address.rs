@@ -1,20 +1,23 @@
 //! A Sentinel monitors an address that is not the master.
 
 use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation},
+    manifest::{Index, Source, roles::Sentinel},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::ClientRoute,
         view::{Member, ProblemKind, View},
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "sentinel-monitors-wrong-address",
     category: Category::Sentinel,
     explanation: "The address in `sentinel monitor` must lead to the current master only. Loopback, an old pod address and a Service in \
         front of several pods do not.",
     fix: "At each start, ask the other Sentinels for the master and monitor that pod's stable DNS name.",
     confirm,
+    check,
+    example: Some(["sentinel.conf: sentinel monitor m primary 6379 2", "sentinel.conf: sentinel monitor m redis 6379 2"]),
     ..Rule::UNKNOWN
 };
 
@@ -57,4 +60,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         };
         Some(Explanation::new(server, why).at(context.facts.monitor_line(server)).roles(view))
     })
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    // A pod whose Service is missing has a finding of its own.
+    let mut sentinels = facts.sentinels().into_iter().filter(|sentinel| !sentinel.server.names_as_master(&facts.redis.server));
+    sentinels.find_map(|sentinel| stray(facts.set, sentinel))
+}
+
+/// Sentinels that watch no Redis of the set.
+pub(in crate::rules) fn stray(set: &Index<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+    let monitor = sentinel.stray_monitor(set)?;
+    let why = format!("the Sentinels watch no Redis: they monitor {}, and nothing has that name", monitor.host);
+    let explanation = Explanation::new(&sentinel.server, why).at(monitor.place.clone()).fix("Monitor the stable DNS name of the master.");
+    Some(explanation.rests_on(Source::inferred("no other files deploy it")))
 }

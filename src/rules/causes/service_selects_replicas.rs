@@ -1,7 +1,7 @@
 //! A Service leads writers to replicas.
 
 use crate::{
-    manifest::Edit,
+    manifest::{Edit, Source, roles::ServicePort},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::finding::Finding,
@@ -12,6 +12,7 @@ pub(super) const RULE: Rule = Rule {
     explanation: "A Service spreads connections over all pods that it selects. Those that reach a replica get `READONLY`.",
     fix: "Let the Service select only the current master, or let clients find the master through Sentinel.",
     confirm,
+    predict,
     check,
     example: Some([
         "spec: {replicas: 3}\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.peers 6379; exec redis-server $@']}",
@@ -34,16 +35,36 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(context.explain(why).about(context.facts.service(name)?, "/spec/selector").roles(context.view()))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+/// The Services for writers that lead to both the master and its replicas.
+fn mixed<'a>(facts: &Facts<'a>) -> impl Iterator<Item = &'a ServicePort> + use<'a> {
     let is_mixed = facts.pods() > 1 && facts.redis.replicates && facts.mention(&facts.redis.server, &["hostname", "ordinal"]).is_some();
-    let is_used =
-        |name: &String| facts.roles.clients.iter().flat_map(|client| &client.addresses).any(|address| address.service.name == *name);
     let is_for_writers = |name: &String| !["read", "replica", "slave"].iter().any(|word| name.contains(word));
-    let mut services =
-        facts.redis.server.services.iter().filter(|service| is_mixed && !service.headless && is_for_writers(&service.key.name));
-    let service = services.find(|service| facts.sentinels().is_empty() || is_used(&service.key.name))?;
+    facts.redis.server.services.iter().filter(move |service| is_mixed && !service.headless && is_for_writers(&service.key.name))
+}
+
+fn explain(facts: &Facts<'_>, service: &ServicePort) -> Option<Explanation> {
     let why = format!("Service {} selects the master and its replicas, which would answer writes with READONLY", service.key.name);
     Some(facts.warn(why).about(facts.set.get(&service.key)?, "/spec/selector"))
+}
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let is_used =
+        |name: &String| facts.roles.clients.iter().flat_map(|client| &client.addresses).any(|address| address.service.name == *name);
+    explain(facts, mixed(facts).find(|service| !facts.is_watched() || is_used(&service.key.name))?)
+}
+
+/// Without a client in the files, a run asks the Sentinels. Clients may not, if only Redis has a Service with an address.
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let is_only_way = |_: &&ServicePort| {
+        let sentinels = facts.sentinels();
+        let mut services = sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
+        !sentinels.is_empty()
+            && services.all(|service| service.headless)
+            && facts.usage.connections.is_empty()
+            && facts.roles.proxies(facts.set).is_empty()
+    };
+    let explanation = mixed(facts).next().filter(is_only_way).and_then(|service| explain(facts, service));
+    Vec::from_iter(explanation.map(|found| found.rests_on(Source::inferred("clients write through it and do not ask the Sentinels"))))
 }
 
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {

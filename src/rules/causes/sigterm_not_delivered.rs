@@ -12,7 +12,7 @@ use crate::{
         explanation::Explanation,
         signs::{Sign, SignKind},
     },
-    survival::{observation::Log, wordings::Logged},
+    survival::{Event, observation::Log, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
 
@@ -24,6 +24,7 @@ pub(super) const RULE: Rule = Rule {
     confirm,
     explain_sign,
     check,
+    doubts: &[Event::ContainerTerminated, Event::Rollout],
     example: Some([
         "container: {args: [sh, -c, 'echo start; redis-server']}",
         "container: {args: [sh, -c, 'echo start; exec redis-server']}",

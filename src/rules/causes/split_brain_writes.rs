@@ -75,7 +75,7 @@ pub(super) fn about_master(facts: &Facts<'_>, observation: &Observation, setting
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_unguarded = !facts.sentinels().is_empty() && facts.known("min-replicas-to-write", "0")? == "0";
+    let is_unguarded = facts.is_watched() && facts.known("min-replicas-to-write", "0")? == "0";
     let why = "a master that is cut off would keep taking writes and drop them later: min-replicas-to-write is 0";
     is_unguarded.then(|| advise(facts, facts.warn_of("min-replicas-to-write", why)))
 }

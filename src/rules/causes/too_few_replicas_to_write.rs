@@ -33,13 +33,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let wanted: u64 = facts.known("min-replicas-to-write", "0")?.parse().ok()?;
+    let wanted: u64 = facts.known("min-replicas-to-write", "0")?.parse().ok().filter(|wanted| *wanted > 0)?;
     let replicas = facts.replicas()?;
     let why = match wanted.cmp(&replicas) {
         Ordering::Greater => {
             format!("the master would refuse all writes: min-replicas-to-write is {wanted} and there are {replicas} replicas")
         }
-        Ordering::Equal if wanted > 0 && !facts.sentinels().is_empty() => {
+        Ordering::Equal if facts.is_watched() => {
             format!(
                 "after a failover the master would refuse all writes until the old one returns: min-replicas-to-write is {wanted} of {replicas} replicas"
             )

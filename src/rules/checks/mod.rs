@@ -1,38 +1,76 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
 
+mod group;
+mod outlook;
 #[cfg(test)]
 mod tests;
 
 use crate::{
     manifest::{
-        Index, Object, Roles, Source, Workload,
-        applications::Usage,
+        Ends, Index, Object, Roles, Source, Workload,
+        applications::{Applications, FaultKind, Usage},
         on_all_cores,
-        roles::{Redis, Sentinel, Server},
+        roles::{Redis, Server},
     },
-    rules::{Facts, Rule, conclude, draft::Draft, explanation::Explanation},
-    verdicts::finding::Finding,
+    rules::{Facts, Rule, causes::sentinel_monitors_wrong_address, conclude, connections, draft::Draft, explanation::Explanation},
+    verdicts::{finding::Finding, outlook::Outlook},
 };
 use serde_json::Value;
 
 /// The predictions for each Redis of a set.
 pub(crate) fn check(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Usage) -> Vec<Finding> {
-    let running = roles.redis.iter().filter(|redis| redis.server.replicas != Some(0));
-    let running: Vec<(&Redis, Usage)> = running.map(|redis| (redis, usage(redis))).collect();
-    let of_each = on_all_cores(&running, |(redis, usage)| {
-        let (facts, mut drafts) = (Facts { set, roles, redis, usage }, Vec::new());
-        for rule in Rule::all() {
-            for explanation in (rule.predict)(&facts).into_iter().chain((rule.check)(&facts)) {
-                Draft::new(rule, explanation.predicted()).add_to(&mut drafts);
-            }
+    predict(set, roles, usage).0
+}
+
+/// The same, with what each Redis keeps and who reaches it.
+pub(crate) fn predict(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Usage) -> (Vec<Finding>, Vec<Outlook>) {
+    let (ends, all) = (Ends::of(set, roles), Vec::from_iter(roles.redis.iter().map(|redis| (redis, usage(redis)))));
+    let of_each = on_all_cores(&all, |(redis, usage)| {
+        let (facts, mut predicted) = (Facts { set, roles, redis, usage }, Vec::new());
+        let is_running = redis.server.replicas != Some(0);
+        let loose = ends.loose(redis);
+        for rule in Rule::all().filter(|_| is_running) {
+            let of_ends = loose.iter().filter_map(|end| (rule.explain_end)(&facts, end));
+            predicted.extend((rule.predict)(&facts).into_iter().chain((rule.check)(&facts)).chain(of_ends).map(|found| (rule, found)));
         }
-        conclude(&facts, drafts, None)
+        let (outlook, mut drafts) = (facts.object().map(|object| outlook::of(&facts, object, &predicted)), Vec::new());
+        for (rule, explanation) in predicted {
+            Draft::new(rule, explanation.predicted()).add_to(&mut drafts);
+        }
+        (if is_running { conclude(&facts, drafts, None) } else { Vec::new() }, outlook)
     });
-    let mut all: Vec<Finding> = of_each.into_iter().flatten().collect();
+    let (findings, outlooks): (Vec<_>, Vec<_>) = of_each.into_iter().unzip();
+    let mut findings: Vec<Finding> = findings.into_iter().flatten().collect();
+    if roles.redis.is_empty() {
+        let strays = roles.sentinels.iter().filter_map(|sentinel| sentinel_monitors_wrong_address::stray(set, sentinel));
+        findings.extend(strays.map(|stray| Draft::new(&sentinel_monitors_wrong_address::RULE, stray.predicted()).finish()));
+    }
     // Several Redis may share their Sentinels.
     let mut seen = std::collections::BTreeSet::new();
-    all.retain(|finding| seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone())));
-    all
+    findings.retain(|finding| seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone())));
+    (findings, outlooks.into_iter().flatten().collect())
+}
+
+/// The clients of a set without a Redis whose host is a bare name that nothing in the set has.
+pub(crate) fn without_redis(set: &Index<'_>, applications: &Applications) -> Vec<Finding> {
+    let rule = &connections::HOST_NOT_FOUND;
+    let unserved = applications.connections.iter().filter_map(|connection| {
+        let (client, host) = (set.get(&connection.workload)?, connection.address.split(':').next()?);
+        let is_bare = host.starts_with(char::is_alphabetic) && !host.contains(['.', ',']) && host != "localhost";
+        // Docker's names are all known. In a cluster, a namespace without a Redis counts as the outside.
+        let is_missing =
+            connection.fault.as_ref().map_or(connection.is_external && !client.is_of_compose(), |fault| fault.kind == FaultKind::Host);
+        if !is_bare || !is_missing || set.named("Service", client.namespace(), host).is_some() {
+            return None;
+        }
+        let (name, address, setting) = (connection.client(), &connection.address, &connection.setting);
+        let why = format!("{name} cannot use {address} ({setting}): these files have no Redis, and nothing named {host}");
+        let explanation = Explanation { subject: connection.workload.to_string(), why, ..Explanation::default() };
+        let explanation = explanation.at(connection.place.clone()).fix(format!("Add a Redis named {host}, or correct the address."));
+        let explanation = explanation.rests_on(Source::inferred("the application uses this host and no other files deploy it"));
+        Some(Draft::new(rule, explanation.hint_if(client.development().is_some()).predicted()).finish())
+    });
+    unserved.collect()
 }
 
 impl<'a> Facts<'a> {
@@ -99,6 +137,12 @@ impl<'a> Facts<'a> {
         (append_only || self.known("save", "").is_some()).then_some((append_only, saves))
     }
 
+    /// Whether `shutdown-on-sigterm` has this flag, such as `nosave`.
+    pub(super) fn has_shutdown_flag(&self, flag: &str) -> bool {
+        let values = self.redis.server.config.setting("shutdown-on-sigterm").into_iter().flat_map(|setting| &setting.values);
+        values.flat_map(|value| value.split(' ')).any(|word| word == flag)
+    }
+
     /// Whether it writes files to a volume that outlives the pod.
     pub(super) fn is_persistent(&self) -> bool {
         self.redis.data.volume.outlives_the_pod() && self.persistence().is_some_and(|(append_only, saves)| append_only || saves)
@@ -108,33 +152,19 @@ impl<'a> Facts<'a> {
         self.redis.server.replicas.unwrap_or(1)
     }
 
-    /// The Redis pods of its namespace, less one master.
-    pub(super) fn replicas(&self) -> Option<u64> {
-        let near = self.roles.redis.iter().filter(|redis| redis.server.id.workload.namespace == self.redis.server.id.workload.namespace);
-        Some(near.map(|redis| redis.server.replicas).sum::<Option<u64>>()?.saturating_sub(1))
+    /// Whether a shell or an init container runs before Redis, and may write its files or its arguments.
+    pub(super) fn has_start_script(&self) -> bool {
+        let Some(container) = self.container(&self.redis.server) else { return true };
+        let mut words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
+        self.redis.hidden_start.is_some()
+            || words.any(|word| word.ends_with("sh"))
+            || container.workload.containers().any(|other| other.init)
     }
 
     /// Whether its workload has several pods in Kubernetes that hold copies of each other.
     pub(super) fn is_replicated(&self) -> bool {
-        let has_copies = self.redis.replicates || !self.sentinels().is_empty() || self.known("cluster-enabled", "no") == Some("yes");
+        let has_copies = self.redis.replicates || self.is_watched() || self.known("cluster-enabled", "no") == Some("yes");
         self.pods() > 1 && has_copies && !self.is_compose(&self.redis.server)
-    }
-
-    /// The Sentinels of its workload, or else those that have a workload of their own in its namespace.
-    pub(super) fn sentinels(&self) -> Vec<&'a Sentinel> {
-        let own = &self.redis.server.id.workload;
-        let is_near = |sentinel: &&Sentinel| {
-            let theirs = &sentinel.server.id.workload;
-            let is_alone = || self.roles.redis.iter().all(|redis| redis.server.id.workload != *theirs);
-            let is_own_name =
-                |name: &str| name == format!("{}-0", own.name) || self.redis.server.services.iter().any(|service| service.key.name == name);
-            let is_monitored = || sentinel.monitors.iter().filter_map(|monitor| monitor.host.split('.').next()).any(is_own_name);
-            theirs == own
-                || theirs.namespace == own.namespace
-                    && (self.redis.replicates || self.roles.redis.len() == 1 || is_monitored())
-                    && is_alone()
-        };
-        self.roles.sentinels.iter().filter(is_near).filter(|sentinel| sentinel.server.replicas != Some(0)).collect()
     }
 
     /// Whether a probe, such as `livenessProbe`, passes only on `PONG`; `None` if there is none or a script decides.

@@ -6,11 +6,11 @@ use crate::{
         applications::{Applications, Usage},
         embedded,
     },
-    rules::{Rule, check, repairs},
+    rules::{Rule, check, predict, repairs},
 };
 use serde_json::{Value, json};
 
-/// A healthy Redis with the changes of an example. `sentinel.conf` makes it three pods with Sentinels.
+/// A healthy Redis with the changes of an example. `sentinel.conf` makes it three pods with Sentinels, and `more` lists further objects.
 fn set(example: &str) -> ManifestSet {
     let example = embedded(example).unwrap_or_else(|| panic!("no YAML: {example}"));
     let with = |mut base: Value, part: &str| {
@@ -55,6 +55,7 @@ fn set(example: &str) -> ManifestSet {
         let variables: Vec<Value> = variables.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
         objects.push(object("v1", "Pod", "shop", json!({"containers": [{"name": "shop", "image": "shop", "env": variables}]})));
     }
+    objects.extend(example["more"].as_array().into_iter().flatten().cloned());
     if let Some(script) = example.get("job") {
         let pod = json!({"containers": [{"name": "job", "image": "redis:7", "command": ["sh", "-c", script]}]});
         objects.push(object("batch/v1", "Job", "job", json!({"template": {"spec": pod}})));
@@ -235,4 +236,133 @@ fn only_a_question_at_the_start_rules_out_a_second_master(#[case] line: &str, #[
     let container = format!("{{args: [sh, -c, '{command} exec redis-server --replicaof redis-0.redis 6379']}}");
     let all = findings(&set(&format!("sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  {line}\ncontainer: {container}")));
     assert_eq!(all.iter().any(|finding| finding.id == "second-master"), is_found);
+}
+
+const EMPTY_DIR: &str = "volume: {emptyDir: {}, persistentVolumeClaim: null}";
+const SNAPSHOTS: &str = "redis.conf: appendonly no";
+const SENTINELS: &str = "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2";
+const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: null}";
+
+#[rstest::rstest]
+#[case("{}", "keeps all at a container restart, a kill and a rollout (append-only file on claim data); no client in these files names")]
+#[case(SNAPSHOTS, "keeps all at a container restart and a rollout, its last snapshot at a kill (snapshots on claim data)")]
+#[case(EMPTY_DIR, "keeps all at a container restart and a kill, nothing at a rollout (append-only file on an emptyDir)")]
+#[case(BARE, "keeps nothing at a container restart, a kill and a rollout (no volume)")]
+#[case("redis.conf: |\n  appendonly no\n  save ''", "keeps nothing at a container restart, a kill and a rollout (persistence is off)")]
+#[case("redis.conf: |\n  appendonly no\n  shutdown-on-sigterm nosave", "keeps its last snapshot at a container restart, a kill and")]
+#[case("kind: Deployment", "keeps all at a container restart and a kill (append-only file on claim data), unknown at a rollout (see pods-")]
+#[case("volume: {hostPath: {path: /kv}, persistentVolumeClaim: null}", "unknown at a rollout (it may move to another node)")]
+#[case("redis.conf: include /other.conf", "what it keeps is unknown (the files do not show")]
+#[case("redis.conf: apendfsync always", "what it keeps is unknown (see misspelt-setting)")]
+#[case("redis.conf: replicaof other 6379", "what it keeps is unknown (it copies its master)")]
+#[case("container: {lifecycle: {postStart: {exec: {command: [redis-cli, flushall]}}}}", "is unknown (a hook runs at its start)")]
+#[case(&format!("{SNAPSHOTS}\npod: {{terminationGracePeriodSeconds: 0}}"), "and a rollout (it may not save when it stops)")]
+#[case("redis.conf: |\n  appendonly no\n  save ''\n  shutdown-on-sigterm save", "keeps all at a container restart and a rollout")]
+#[case("redis.conf: dbfilename ${POD}.rdb", "unknown at a rollout (the next pod may read other files)")]
+#[case(&format!("pod: {{initContainers: [{{name: a, image: a, {ONLY_DATA}}}]}}"), "unknown at a rollout (an init container mounts its data)")]
+#[case(&format!("pod: {{initContainers: [{{name: a, image: a, command: [chown, '1', /data], {ONLY_DATA}}}]}}"), "a kill and a rollout (append-")]
+#[case("pod: {hostNetwork: true}\nredis.conf: requirepass example", "; open to other machines")]
+#[case("spec: {replicas: 0}", "what it keeps is unknown (it has 0 replicas)")]
+#[case(&format!("{SENTINELS}\n{EMPTY_DIR}"), "unknown at a rollout (append-only file on an emptyDir, and a replica may take over)")]
+#[case("application: {REDIS_HOST: redis}", "; reached by Pod default/shop; no password")]
+#[case("application: {REDIS_URL: 'redis://redis:1'}", "; Pod default/shop may fail to reach it")]
+#[case("service: {type: NodePort}", "; open to other machines; no password")]
+#[case("service: {selector: {app: other}}", "; no Service leads to it")]
+fn one_line_says_what_redis_keeps_and_who_reaches_it(#[case] example: &str, #[case] words: &str) {
+    let set = set(example);
+    let applications = Applications::of_set(&set);
+    let (_, lines) = predict(&Index::of(&set), &Roles::of(&set), |redis| applications.usage(redis, None, true));
+    assert!(lines.len() == 1 && lines[0].text.contains(words), "{lines:#?}");
+}
+
+const ONLY_DATA: &str = "volumeMounts: [{name: data, mountPath: /data}]";
+const NO_CONFIG: &str = "container: {args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}";
+const VARIABLE: &str = "env: [{name: WORD, valueFrom: {secretKeyRef: {name: login, key: word}}}]";
+const LOGIN: &str = "more: [{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {word: example}}]";
+
+fn with_volume(volume: &str) -> String {
+    format!("pod: {{volumes: [{{name: conf, configMap: {{name: conf}}}}, {{name: data, emptyDir: {{}}}}, {{name: more, {volume}}}]}}")
+}
+
+fn with_probe(command: &str) -> String {
+    format!("container: {{args: [--requirepass, $(WORD)], {VARIABLE}, readinessProbe: {{exec: {{command: {command}}}}}}}")
+}
+
+/// `expected` has the severity and words of the finding, or is empty if there must be none.
+#[rstest::rstest]
+#[case::unmounted_config("config-file-not-read", NO_CONFIG, "warning: Redis never reads redis.conf: no container mounts the volume conf")]
+#[case::needed_config("config-file-not-read", &format!("container: {{{ONLY_DATA}}}"), "error: because no container mounts the volume conf")]
+#[case::a_script_may_make_it("config-file-not-read", &format!("container: {{{ONLY_DATA}, args: [sh, -c, 'redis-server /a/redis.conf']}}"), "warning: no script makes")]
+#[case::another_name(
+    "config-file-not-read",
+    "container: {args: [/conf/main.conf]}",
+    "error: its config file is mounted as /conf/redis.conf"
+)]
+#[case::another_folder(
+    "config-file-not-read",
+    "container: {args: [/etc/redis.conf]}",
+    "error: its config file is mounted as /conf/redis.conf"
+)]
+#[case::a_file_on_the_claim("config-file-not-read", "container: {args: [/data/redis.conf]}", "")]
+#[case::spare_config("config-file-not-read", BARE, "warning: no pod mounts ConfigMap conf")]
+#[case::config_for_an_operator("config-file-not-read", &format!("{BARE}\nmore: [{{apiVersion: a.example/v1, kind: A, metadata: {{name: a}}, spec: {{from: conf}}}}]"), "")]
+#[case::unmounted_claim("data-on-no-volume", "container: {args: null, volumeMounts: null}", "warning: no container mounts the volume data")]
+#[case::no_volume("data-on-no-volume", BARE, "warning: /data is on no volume")]
+#[case::own_config_map("reference-missing", &with_volume("configMap: {name: redis-scripts}"), "warning: needs ConfigMap redis-scripts")]
+#[case::optional("reference-missing", &with_volume("configMap: {name: redis-scripts, optional: true}"), "")]
+#[case::foreign_config_map("reference-missing", &with_volume("configMap: {name: trust-bundle}"), "")]
+#[case::a_secret_from_outside("reference-missing", &with_volume("secret: {secretName: redis-tls}"), "")]
+#[case::misspelt_claim("reference-missing", "volume: {persistentVolumeClaim: {claimName: daat}}", "warning: did you mean data?")]
+#[case::an_unused_claim(
+    "reference-missing",
+    "volume: {persistentVolumeClaim: {claimName: kv}}\nmore: [{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: redis-pvc}}]",
+    "warning: did you mean redis-pvc?"
+)]
+#[case::a_claim_from_outside("reference-missing", "volume: {persistentVolumeClaim: {claimName: kv}}", "")]
+#[case::a_key("reference-missing", &format!("container: {{{}}}\n{LOGIN}", VARIABLE.replace("key: word", "key: other")), "warning: the key other of Secret login")]
+#[case::a_key_that_is_there("reference-missing", &format!("container: {{{VARIABLE}}}\n{LOGIN}"), "")]
+#[case::wrong_target_port(
+    "redis-unreachable",
+    "service: {ports: [{port: 6379, targetPort: 80}]}",
+    "warning: Service redis does not lead to port 6379"
+)]
+#[case::no_service("redis-unreachable", "service: {selector: {app: web}, ports: [{port: 80}]}", "warning: no Service selects its pod")]
+#[case::a_client_in_its_pod("redis-unreachable", "service: {selector: {app: web}}\nsidecar: {name: shop, image: shop}", "")]
+#[case::its_client_says_it("redis-unreachable", "service: {selector: {app: web}}\napplication: {REDIS_HOST: redis}", "")]
+#[case::endpoints_by_hand("redis-unreachable", "service: {selector: null}", "")]
+#[case::an_outside_master("sentinel-monitors-wrong-address", "sentinel.conf: sentinel monitor m kv.example.org 6379 2", "")]
+#[case::placeholder_in_a_file("variable-without-effect", &format!("redis.conf: requirepass ${{WORD}}\ncontainer: {{{VARIABLE}}}"), "warning: requirepass is the text of a placeholder")]
+#[case::placeholder_of_a_tool("variable-without-effect", "redis.conf: requirepass ${WORD}", "")]
+#[case::placeholder_without_shell("variable-without-effect", &format!("container: {{args: [--requirepass, $WORD], {VARIABLE}}}"), "warning: the value of WORD")]
+#[case::placeholder_with_shell("variable-without-effect", &format!("container: {{args: [sh, -c, 'redis-server --requirepass $WORD'], {VARIABLE}}}"), "")]
+#[case::probe_with_a_secret("probe-cannot-log-in", &with_probe("[redis-cli, -a, $(WORD), ping]"), "warning: only variables with a literal value")]
+#[case::probe_without_shell("probe-cannot-log-in", &with_probe("[redis-cli, -a, $WORD, ping]"), "warning: no shell")]
+#[case::probe_with_shell("probe-cannot-log-in", &with_probe("[sh, -c, 'redis-cli -a $WORD ping']"), "")]
+#[case::two_brokers("pods-overlap", &format!("kind: Deployment\n{BARE}"), "warning: two Redis behind Service redis")]
+#[case::no_replica_to_promote("split-brain-writes", &format!("{SENTINELS}\nspec: {{replicas: 1}}"), "")]
+#[case::a_cache_has_one_finding("pods-overlap", "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru", "")]
+fn what_is_declared_at_one_end_only_is_found(#[case] id: &str, #[case] example: &str, #[case] expected: &str) {
+    let found = findings(&set(example)).into_iter().find(|finding| finding.id == id);
+    let is_right =
+        |(severity, words): (&str, &str)| found.as_ref().is_some_and(|one| one.label().starts_with(severity) && one.text.contains(words));
+    assert!(expected.split_once(": ").map_or(found.is_none(), is_right), "{found:#?}");
+}
+
+#[test]
+fn a_claim_that_nothing_mounts_is_repaired_by_its_mount() {
+    let yaml = set("container: {args: null, volumeMounts: null}").to_yaml().expect("YAML");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let finding = findings(&before).into_iter().find(|finding| finding.id == "data-on-no-volume").expect("a warning");
+    let after = ManifestSet::parse(&repaired(&yaml, &before, &finding), "example.yaml").expect("a set");
+    assert!(Roles::of(&after).redis[0].data.volume.outlives_the_pod() && after.objects.len() == before.objects.len());
+    assert_eq!(after.objects[0].json["spec"]["volumeClaimTemplates"], Value::Null);
+}
+
+#[rstest::rstest]
+#[case::the_only_way("{}", true)]
+#[case::sentinels_have_an_address("{ports: [{name: a, port: 6379}, {name: b, port: 26379}]}", false)]
+fn a_service_over_all_roles_is_reported_without_a_client(#[case] service: &str, #[case] is_found: bool) {
+    let script = "[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.peers 6379; exec redis-server $@";
+    let all = findings(&set(&format!("{SENTINELS}\nservice: {service}\ncontainer: {{args: [sh, -c, '{script}']}}")));
+    assert_eq!(all.iter().any(|finding| finding.id == "service-selects-replicas"), is_found);
 }

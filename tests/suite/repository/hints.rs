@@ -99,3 +99,73 @@ fn open_siblings_are_one_finding_which_comes_before_a_loss() {
     let lines = ["[1] warning[exposed-without-password] service x", "service y at compose.yaml:5", "[2] warning[snapshot-only]"];
     Repository::of(&[("compose.yaml", &(queue() + &open))]).run("check").is(0, &lines);
 }
+
+const STORE: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: jobs}
+spec:
+  selector: {matchLabels: {app: jobs}}
+  template:
+    metadata: {labels: {app: jobs}}
+    spec:
+      containers: [{name: redis, image: 'redis:7', args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}]
+      volumes: [{name: data, emptyDir: {}}]
+---
+{apiVersion: v1, kind: Service, metadata: {name: jobs}, spec: {type: NodePort, selector: {app: jobs}, ports: [{port: 6379}]}}
+";
+
+#[rstest]
+#[case::development(&["dev"], "{}", false)]
+#[case::production(&["prod"], "{}", true)]
+#[case::the_same_in_production(&["dev", "prod"], "{}", true)]
+#[case::a_stated_use(&["dev"], "{jobs: queue}", true)]
+fn an_overlay_for_development_may_lose_its_data(#[case] overlays: &[&str], #[case] uses: &str, #[case] is_found: bool) {
+    let config = format!("uses: {uses}\n");
+    let repository = Repository::of(&[
+        ("base/a.yaml", STORE),
+        ("base/kustomization.yaml", "resources: [a.yaml]\n"),
+        ("redis-conformance.yaml", &config),
+    ]);
+    overlays.iter().for_each(|name| repository.write(&[(&format!("{name}/kustomization.yaml"), "resources: [../base]\n")]));
+    let output = repository.run("check").output;
+    assert!(output.contains("[data-on-temporary-volume]") == is_found && output.contains("warning[exposed-without-password]"), "{output}");
+}
+
+#[test]
+fn a_store_with_a_memory_limit_needs_maxmemory() {
+    let store = PLAIN.replace("volumes", "command: --appendonly yes, mem_limit: 64m, volumes");
+    Repository::of(&[("compose.yaml", &store)]).run("check").is(0, &["warning[out-of-memory]"]);
+}
+
+#[test]
+fn a_clean_result_says_what_redis_keeps_and_offers_a_run() {
+    let repository =
+        Repository::of(&[("my app/compose.yaml", &format!("{BARE}  web: {{image: shop, environment: [REDIS_HOST=redis]}}\n"))]);
+    let line = "service redis: keeps all at a restart, its last snapshot at a kill, nothing at `down` (snapshots on an anonymous volume); \
+        reached by service web; no password";
+    let answer = repository.run("check 'my app'");
+    answer.is(0, &["0 errors, 0 warnings", &format!("\n  {line}\n"), "data-on-temporary-volume"]);
+    assert!(answer.stdout.ends_with("to test it, run: redis-conformance verify 'my app'\n"), "{}", answer.stdout);
+    let expected = json!([{
+        "redis": "service redis", "restart": "all", "kill": "last-snapshot", "rollout": "nothing", "clients": ["service web"], "text": line,
+    }]);
+    assert_eq!(repository.run("check --format json").json()["deployments"][0]["outlook"], expected);
+}
+
+#[rstest]
+#[case("stop_signal: SIGKILL", "unknown at a restart and `down` (it may not save when it stops)")]
+#[case("network_mode: host", "open to other machines; no password")]
+fn a_field_of_compose_changes_the_line(#[case] field: &str, #[case] words: &str) {
+    Repository::of(&[("compose.yaml", &PLAIN.replace("volumes", &format!("{field}, volumes")))]).run("check").is(0, &[words]);
+}
+
+#[rstest]
+#[case("REDIS_PORT", "findings")]
+#[case("TZ", "hints")]
+fn a_redis_without_a_service_matters_to_a_program_that_mentions_it(#[case] variable: &str, #[case] list: &str) {
+    let container = json!({"name": "web", "image": "shop", "env": [{"name": variable, "value": "1"}]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": {"containers": [container]}});
+    let manifests = format!("{}---\n{pod}\n", STORE.split("---").next().expect("the workload"));
+    let report = Repository::of(&[("all.yaml", &manifests)]).run("check --format json").json();
+    assert!(report[list].as_array().is_some_and(|all| all.iter().any(|one| one["id"] == "redis-unreachable")), "{report:#}");
+}

@@ -1,4 +1,4 @@
-//! Neutral names, the order of services, and unrelated services and files change no finding.
+//! Neutral names, the order of services, and unrelated services and files change no finding. Another Redis takes none away.
 
 use super::Repository;
 use proptest::{
@@ -115,4 +115,61 @@ fn a_change_without_meaning_changes_no_finding(#[case] render: Render, #[case] n
         prop_assert!(before.1.iter().any(|line| line.starts_with("findings")), "{:?}", before);
         prop_assert_eq!(before, project.check(render, &names, &order, &UNRELATED_FILES));
     });
+}
+
+/// A workload with a Service of its name. It mounts the ConfigMap of its name if its command names `/conf`.
+fn server(name: &str, replicas: u32, command: &str) -> String {
+    let (labels, mounts) = (json!({ "app": name }), json!([{ "name": "conf", "mountPath": "/conf" }]));
+    let mut pod = json!({ "containers": [{ "name": "main", "image": "redis:7.2", "command": Vec::from_iter(command.split(' ')) }] });
+    if command.contains("/conf") {
+        (pod["containers"][0]["volumeMounts"], pod["volumes"]) = (mounts, json!([{ "name": "conf", "configMap": { "name": name } }]));
+    }
+    let template = json!({ "metadata": { "labels": labels }, "spec": pod });
+    let workload = json!({ "replicas": replicas, "selector": { "matchLabels": labels }, "template": template });
+    [("apps/v1", "Deployment", workload), ("v1", "Service", json!({ "selector": labels, "ports": [{ "port": 6379 }] }))]
+        .map(|(version, kind, spec)| format!("---\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {spec}\n"))
+        .concat()
+}
+
+fn config(name: &str, text: &str) -> String {
+    format!("---\n{}\n", json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name }, "data": { "redis.conf": text } }))
+}
+
+fn sentinels(name: &str, replicas: u32, master: &str) -> String {
+    let text = format!("sentinel resolve-hostnames yes\nsentinel monitor m {master} 6379 2\n");
+    config(name, &text) + &server(name, replicas, "redis-sentinel /conf/redis.conf")
+}
+
+fn master_and_replica(name: &str, arguments: &str) -> String {
+    server(name, 1, &format!("redis-server {arguments}"))
+        + &server(&format!("{name}-copy"), 1, &format!("redis-server --replicaof {name} 6379"))
+}
+
+/// Each finding and hint, by its severity, id and subject.
+fn findings_in(manifests: &str) -> BTreeSet<String> {
+    let report = Repository::of(&[("all.yaml", manifests)]).run("check all.yaml --all-findings --format json").json();
+    let of_finding = |finding: &Value| {
+        let places = finding["also"].as_array().into_iter().flatten().chain([finding]);
+        Vec::from_iter(places.map(|place| format!("{} {} {}", finding["severity"], finding["id"], place["subject"])))
+    };
+    report["findings"].as_array().expect("findings").iter().flat_map(of_finding).collect()
+}
+
+#[rstest::rstest]
+#[case::sentinels_of_none(server("kv", 1, "redis-server") + &sentinels("watch", 3, "absent"), &["config-read-only", "monitors-wrong-address"])]
+#[case::sentinels_of_an_address(server("kv", 1, "redis-server") + &sentinels("watch", 3, "10.0.0.1"), &["sentinel-config-read-only"])]
+#[case::two_sentinels(master_and_replica("kv", "--save 60 1") + &sentinels("watch", 2, "kv"), &["too-few-sentinels"])]
+#[case::one_replica(master_and_replica("kv", "--min-replicas-to-write 2"), &["too-few-replicas-to-write", "no-automatic-failover"])]
+#[case::no_service(server("kv", 1, "redis-server --port 6380"), &["redis-unreachable"])]
+#[case::a_spare_config(server("kv", 1, "redis-server") + &config("spare", "maxmemory 1gb\n"), &["config-file-not-read"])]
+#[case::a_missing_config(server("kv", 1, "redis-server /conf/redis.conf"), &["reference-missing"])]
+fn a_finding_never_vanishes_because_another_redis_is_added(#[case] manifests: String, #[case] ids: &[&str]) {
+    let before = findings_in(&manifests);
+    assert!(ids.iter().all(|id| before.iter().any(|finding| finding.contains(id))), "{before:#?}");
+    let replicated = master_and_replica("more", "--save 60 1");
+    for other in [server("more", 1, "redis-server"), replicated.clone() + &sentinels("more-watch", 3, "more"), replicated] {
+        for both in [format!("{manifests}{other}"), format!("{other}{manifests}")] {
+            assert_eq!(Vec::from_iter(before.difference(&findings_in(&both))), [""; 0], "{both}");
+        }
+    }
 }

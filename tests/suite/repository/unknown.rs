@@ -58,12 +58,12 @@ fn a_host_that_lacks_one_chart_is_asked_for_the_others() {
 }
 
 #[rstest]
-#[case::an_ignored_file("secretGenerator: [{name: login, envs: [.env]}]", "git ignores that file")]
+#[case::an_ignored_file("patches: [{path: local.yaml}]", "git ignores that file")]
 #[case::a_file_above("configMapGenerator: [{name: conf, files: [../redis.conf]}]", "your own options")]
 #[case::a_plugin("generators: [plugin.yaml]", "your own options")]
 fn a_kustomization_that_may_build_elsewhere_is_no_error(#[case] field: &str, #[case] remedy: &str) {
     let repository = Repository::of(&[
-        (".gitignore", ".env\n"),
+        (".gitignore", "local.yaml\n"),
         ("redis.conf", "save 60 1\n"),
         ("k/redis.yaml", REDIS),
         ("k/plugin.yaml", "apiVersion: shop.example/v1\nkind: Decrypt\nmetadata: {name: a}\n"),
@@ -84,4 +84,34 @@ fn a_template_is_no_error(#[values("status: {{ status }}", "{% endif %}")] line:
     let repository = Repository::of(&[("redis.yaml", &format!("{REDIS}{line}\n"))]);
     repository.run("check").is(4, &["this is a template", "0 errors"]);
     repository.run("check redis.yaml").is(3, &["this is a template"]);
+}
+
+const CLIENT: &str = "services:\n  web: {build: ., environment: ['REDIS_URL=redis://:sesame4711@HOST:6379']}\n";
+const CLIENT_POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\n\
+    spec: {containers: [{name: web, image: shop, env: [{name: REDIS_URL, value: 'redis://:sesame4711@HOST:6379'}]}]}\n";
+
+#[rstest]
+fn a_client_without_a_redis_is_named(#[values(("compose.yaml", CLIENT), ("web.yaml", CLIENT_POD))] file: (&str, &str)) {
+    let check = |host: &str| Repository::of(&[(file.0, &file.1.replace("HOST", host))]).run("check");
+    let answer = check("kv");
+    answer.is(4, &["warning[client-host-not-found]", "cannot use kv:6379 (REDIS_URL)", "This assumes", "0 Redis"]);
+    assert!(!answer.output.contains("sesame"), "{}", answer.output);
+    assert_eq!(check("kv.example.org").output.lines().count(), 1);
+}
+
+#[rstest]
+fn the_redis_of_a_compose_project_serves_no_other_client(
+    #[values(("a/compose.yaml", CLIENT), ("a/web.yaml", CLIENT_POD))] file: (&str, &str),
+) {
+    let other = "services:\n  kv: {image: 'redis:7'}\n";
+    let repository = Repository::of(&[(file.0, &file.1.replace("HOST", "kv")), ("b/compose.yaml", other)]);
+    repository.run("check").is(0, &["warning[client-host-not-found]", "cannot use kv:6379", "1 Redis"]);
+}
+
+#[test]
+fn a_compose_file_may_use_the_redis_of_its_folder() {
+    let main = "services:\n  kv: {image: 'redis:7'}\n";
+    Repository::of(&[("compose.tools.yaml", &CLIENT.replace("HOST", "kv")), ("compose.yaml", main)])
+        .run("check")
+        .is(0, &["0 errors, 0 warnings;"]);
 }

@@ -305,4 +305,9 @@ impl Index<'_> {
     pub(crate) fn mounted_files(&self, container: &Container<'_>) -> Vec<File> {
         mounted::files(self, container)
     }
+
+    /// Those of one volume of a workload, by their paths within it.
+    pub(crate) fn files_of_volume(&self, workload: &Workload<'_>, volume: &serde_json::Value) -> Vec<File> {
+        mounted::of_volume(self, workload.object, volume, |path| Some(path.to_owned()))
+    }
 }

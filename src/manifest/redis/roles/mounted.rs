@@ -17,6 +17,13 @@ pub(crate) struct File {
     pub(super) from: Option<ObjectKey>,
 }
 
+impl File {
+    /// Whether this is one of its lines.
+    pub(crate) fn has_line(&self, place: &Place) -> bool {
+        place.file == self.place.file && (self.place.line + 1..=self.place.line + self.content.lines().count() as u64).contains(&place.line)
+    }
+}
+
 /// Where a volume, or one source of a projected volume, names what it shows.
 pub(super) const NAMES: [(&str, &str); 3] =
     [("ConfigMap", "/configMap/name"), ("Secret", "/secret/secretName"), ("Secret", "/secret/name")];
@@ -29,16 +36,22 @@ pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
         let text = |key: &str| pointer::field(mount, key).and_then(Value::as_str);
         let (Some(volume), Some(path)) = (text("name"), text("mountPath")) else { continue };
         let Some((_, volume)) = container.workload.volume(volume) else { continue };
-        let projected = json::list(volume, "/projected/sources");
-        for source in std::iter::once(volume).chain(projected) {
-            for object in set.referred_to(owner, source, &NAMES) {
-                let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
-                for (below, key) in entries(object, source.get(field).unwrap_or(&Value::Null)) {
-                    let Some(path) = seen_at(path, text("subPath").unwrap_or_default(), &below) else { continue };
-                    let Some((content, at)) = environment::data(object, &key) else { continue };
-                    let place = Place { column: 0, ..object.place_of(&at) };
-                    found.push(File { path, content, place, from: Some(object.key()) });
-                }
+        found.extend(of_volume(set, owner, volume, |below| seen_at(path, text("subPath").unwrap_or_default(), below)));
+    }
+    found
+}
+
+/// The files of a volume of this workload. `path_of` says where a path within the volume is seen.
+pub(super) fn of_volume(set: &Index<'_>, owner: &Object, volume: &Value, path_of: impl Fn(&str) -> Option<String>) -> Vec<File> {
+    let mut found = Vec::new();
+    for source in std::iter::once(volume).chain(json::list(volume, "/projected/sources")) {
+        for object in set.referred_to(owner, source, &NAMES) {
+            let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
+            for (below, key) in entries(object, source.get(field).unwrap_or(&Value::Null)) {
+                let Some(path) = path_of(&below) else { continue };
+                let Some((content, at)) = environment::data(object, &key) else { continue };
+                let place = Place { column: 0, ..object.place_of(&at) };
+                found.push(File { path, content, place, from: Some(object.key()) });
             }
         }
     }
@@ -77,6 +90,26 @@ pub(super) fn volume_of<'s>(container: &Container<'s>, path: &str) -> Option<(&'
         Some((mounted.len(), (text("name")?, at, within)))
     });
     mounts.max_by_key(|(length, _)| *length).map(|(_, found)| found)
+}
+
+impl Container<'_> {
+    /// Which key of which Secret or ConfigMap is seen at a path of it.
+    pub(crate) fn source_of_file(&self, path: &str) -> Option<(ObjectKey, String)> {
+        let (volume, _, within) = volume_of(self, path)?;
+        let (_, volume) = self.workload.volume(volume)?;
+        let mut sources = std::iter::once(volume).chain(json::list(volume, "/projected/sources"));
+        sources.find_map(|source| {
+            let (kind, at, name) = NAMES.iter().find_map(|(kind, at)| Some((*kind, *at, source.pointer(at)?.as_str()?)))?;
+            let items = json::list(source, &format!("{}/items", at.rsplit_once('/')?.0));
+            let key = match items.iter().find(|item| item["path"] == within.as_str()) {
+                Some(item) => item.get("key").and_then(Value::as_str)?,
+                None if items.is_empty() => &within,
+                None => return None,
+            };
+            let namespace = self.workload.object.namespace().to_owned();
+            Some((ObjectKey { kind: kind.to_owned(), namespace, name: name.to_owned() }, key.to_owned()))
+        })
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Where servers speak TLS, and whose certificates their clients must trust.
 
-use super::{Config, Server, ServicePort, mounted};
-use crate::manifest::{Container, ObjectKey, Place, object::json};
-use serde_json::Value;
+use super::{Config, Server, ServicePort};
+use crate::manifest::{Container, ObjectKey, Place};
 
 /// TLS as a server speaks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,27 +18,9 @@ impl Tls {
     /// As the configuration has it; `None` where it is off.
     pub(super) fn of(container: &Container<'_>, config: &Config) -> Option<Self> {
         let port = config.value("tls-port")?.parse().ok().filter(|port| *port != 0)?;
-        let authority = config.value("tls-ca-cert-file").and_then(|path| shown_at(container, path));
+        let authority = config.value("tls-ca-cert-file").and_then(|path| container.source_of_file(path));
         Some(Self { port, authority, place: config.setting("tls-port")?.place.clone() })
     }
-}
-
-/// Which key of which Secret or ConfigMap is seen at a path of a container.
-fn shown_at(container: &Container<'_>, path: &str) -> Option<(ObjectKey, String)> {
-    let (volume, _, within) = mounted::volume_of(container, path)?;
-    let (_, volume) = container.workload.volume(volume)?;
-    let mut sources = std::iter::once(volume).chain(json::list(volume, "/projected/sources"));
-    sources.find_map(|source| {
-        let (kind, at, name) = mounted::NAMES.iter().find_map(|(kind, at)| Some((*kind, *at, source.pointer(at)?.as_str()?)))?;
-        let items = json::list(source, &format!("{}/items", at.rsplit_once('/')?.0));
-        let key = match items.iter().find(|item| item["path"] == within.as_str()) {
-            Some(item) => item.get("key").and_then(Value::as_str)?,
-            None if items.is_empty() => &within,
-            None => return None,
-        };
-        let namespace = container.workload.object.namespace().to_owned();
-        Some((ObjectKey { kind: kind.to_owned(), namespace, name: name.to_owned() }, key.to_owned()))
-    })
 }
 
 impl Server {
