@@ -1,6 +1,9 @@
 //! Groups the findings of one fault that several variants or sibling services share.
 
-use crate::{manifest::Place, verdicts::Reported};
+use crate::{
+    manifest::Place,
+    verdicts::{Reported, finding::ASSUMES},
+};
 use serde::Serialize;
 use std::collections::HashMap;
 
@@ -28,14 +31,16 @@ fn locations<S: serde::Serializer>(all: &[&Reported], serializer: S) -> Result<S
     serializer.collect_seq(all.iter().map(|one| Location { system: &one.system, subject: &one.finding.subject, place: &one.finding.place }))
 }
 
-/// The faults in the order of their first findings. Findings are one fault if only their subjects and locations differ.
+/// The faults in the order of their first findings. Findings are one fault if only their subjects, locations and assumptions differ.
 pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
     let (mut groups, mut known) = (Vec::<Shared<'_>>::new(), HashMap::new());
     for (index, reported) in findings.iter().enumerate() {
         let finding = &reported.finding;
         let fix = finding.fix.as_ref().map(|fix| (without_subject(reported, &fix.text), fix.safe_for_existing_data, &fix.values));
         let alone = finding.place.is_none().then_some(index);
-        let key = (finding.label(), without_subject(reported, &finding.text), fix, &finding.accepted, alone);
+        // One variant may write down what is only assumed of another.
+        let fault = finding.text.split(ASSUMES).next().unwrap_or_default();
+        let key = (finding.label(), without_subject(reported, fault), fix, &finding.accepted, alone);
         let position = *known.entry(key).or_insert(groups.len());
         if let Some(group) = groups.get_mut(position) {
             group.also.push(reported);

@@ -8,7 +8,7 @@ use crate::{
         push_new,
         severity::{Impact, severity},
     },
-    verdicts::finding::{Basis, Finding, Fix},
+    verdicts::finding::{ASSUMES, Basis, Finding, Fix},
 };
 
 pub(super) struct Draft {
@@ -91,7 +91,7 @@ impl Draft {
                 }
             }
         }
-        finding.text.extend((!assumptions.is_empty()).then(|| format!(" This assumes that {}.", assumptions.join(", and that "))));
+        finding.text.extend((!assumptions.is_empty()).then(|| format!("{ASSUMES}{}.", assumptions.join(", and that "))));
         finding
     }
 }

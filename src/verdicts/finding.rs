@@ -4,6 +4,9 @@ pub use crate::survival::Severity;
 use crate::{manifest::Place, survival::Event};
 use serde::{Deserialize, Serialize};
 
+/// Begins the last sentence of a finding that rests on a guess.
+pub(crate) const ASSUMES: &str = " This assumes that ";
+
 /// One cause, reported once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

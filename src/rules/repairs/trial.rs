@@ -297,7 +297,9 @@ impl Tried<'_> {
     /// The sentences that its advice lacks.
     fn conditions(&self, others: &[(Site<'_>, Vec<Finding>)]) -> String {
         let own = self.brings.iter().take(MOST_NAMED).map(|new| {
-            let place = new.place.as_ref().map(|place| format!(" ({})", Place { column: 0, ..place.clone() })).unwrap_or_default();
+            // Without a line of their own files, variants keep the same advice and are reported together.
+            let place = new.place.as_ref().filter(|place| self.finding.place.as_ref().is_none_or(|own| own.file != place.file));
+            let place = place.map(|place| format!(" ({})", Place { column: 0, ..place.clone() })).unwrap_or_default();
             let fix = new.fix.as_ref().map(|fix| format!(" {}", self.site.reader.redactor.text(&fix.text))).unwrap_or_default();
             format!(" That alone brings {}{place}: {}{fix}", new.id, new.text)
         });

@@ -136,6 +136,17 @@ fn advice_for_a_wrong_port_names_the_side_that_is_wrong(#[case] container: &str,
     assert!(text.contains(expected), "{text}");
 }
 
+#[rstest]
+#[case::what_the_advice_brings("out-of-memory", "QUEUE_URL", "mail")]
+#[case::an_assumption("data-on-no-volume", "REDIS_URL", "sidekiq")]
+fn one_fault_of_two_variants_stays_one_finding(#[case] id: &str, #[case] variable: &str, #[case] name: &str) {
+    let redis = redis("StatefulSet", "kv", "resources: {limits: {memory: 1Gi}, requests: {memory: 64Mi}}", "");
+    let [one, two] = [client("QUEUE_URL", "kv"), client(variable, "kv").replace("of-kv", name)].map(|client| client + &redis);
+    let report = Repository::of(&[("one/all.yaml", &one), ("two/all.yaml", &two)]).run("check --format json").json();
+    let found: Vec<_> = report["findings"].as_array().into_iter().flatten().filter(|finding| finding["id"] == id).collect();
+    assert!(matches!(found[..], [only] if only["also"].is_array()), "{report:#}");
+}
+
 #[test]
 fn advice_to_use_a_password_names_the_client_that_has_none() {
     let all = redis("Deployment", "kv", "env: [{name: REDIS_PASSWORD, value: not-to-be-shown}]", "") + &client("REDIS_URL", "kv");
