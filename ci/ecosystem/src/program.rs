@@ -10,7 +10,8 @@ use std::{
 
 /// The exit codes that come with a verdict. Any other counts as a crash.
 pub(crate) const WITH_REPORT: [i32; 3] = [0, 1, 4];
-const TIMEOUT: &str = "600s";
+/// `gate` rolls a set with Sentinels forth and back, pod by pod, which can take over ten minutes.
+const TIMEOUT: &str = "1800s";
 
 /// The exit code and the JSON report. The program has no network, cache or variables of the user, so only the commit decides.
 pub(crate) fn run(program: &Path, arguments: &[&str], checkout: &Path) -> Result<(i32, Vec<u8>)> {
