@@ -1,10 +1,11 @@
 //! Decides which symptoms only follow from another one.
 
 use crate::{
-    rules::context::Context,
+    rules::{causes::last_error, context::Context},
     survival::{
         result::SymptomKind,
         view::{Member, ProblemKind as Kind},
+        wordings::Logged,
     },
 };
 
@@ -35,6 +36,14 @@ fn waits_for_a_pod(context: &Context<'_>) -> bool {
             .members
             .iter()
             .any(|member| member.workload == workload.to_string() && (!member.ready || member.blocked_sidecar.is_some()))
+}
+
+/// Whether this replica cannot connect to the master that the Sentinel in its pod monitors.
+fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
+    let Some(member) = replica.member().filter(|_| replica.is(&[Kind::ReplicaNotSynced])) else { return false };
+    let master = member.redis().filter(|redis| !redis.link_up).and_then(|redis| redis.follows.as_ref());
+    replica.view().monitors().any(|(sentinel, monitor)| sentinel.pod == member.pod && master == Some(&monitor.host))
+        && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
 /// Whether `root`, which sorts earlier, explains `effect`.
@@ -70,7 +79,8 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>) -> bool {
         Kind::MissingPod => cause.workload == problem.workload && cause.kind <= Kind::NotReady && waits_for_a_pod(effect),
         Kind::NotReady => cause.pod == problem.pod,
         Kind::NoMaster | Kind::ClusterSplit => redis_down,
-        Kind::ReplicaNotSynced | Kind::SentinelWithoutMaster => no_single_master,
+        Kind::ReplicaNotSynced => no_single_master,
+        Kind::SentinelWithoutMaster => no_single_master || cause.pod == problem.pod && cannot_reach_the_monitored(root),
         Kind::RefusesWrites => {
             (no_single_master || lacks_replica) && effect.refusal("NOREPLICAS").or_else(|| effect.refusal("CLUSTERDOWN")).is_some()
         }

@@ -140,6 +140,8 @@ pub(crate) enum SymptomKind {
         fault: usize,
         pod: String,
     },
+    /// A Sentinel does not count the members that there are. Only a step asks for that.
+    Miscounts,
     /// A Service leads writers to replicas.
     ReadOnlyService {
         sample: usize,

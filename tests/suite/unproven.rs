@@ -71,6 +71,21 @@ fn a_password_that_a_start_script_computes_is_not_told_as_missing() {
     assert_eq!(result["fate"], "not-tried");
 }
 
+#[rstest::rstest]
+#[case::in_no_file("", 4, "Secret default/tls is in no file")]
+#[case::written_empty(
+    "---\n{apiVersion: v1, kind: Secret, metadata: {name: tls}, stringData: {tls.crt: '', tls.key: ''}}",
+    1,
+    "crash-loops"
+)]
+fn the_empty_stand_in_of_a_certificate_is_no_error(#[case] secret: &str, #[case] exit: u8, #[case] text: &str) {
+    let start = "args: [--tls-port, '6380', --tls-auth-clients, 'no', --tls-cert-file, /tls/tls.crt, --tls-key-file, /tls/tls.key], \
+        volumeMounts: [{name: tls, mountPath: /tls}]";
+    let volume = format!("      volumes: [{{name: tls, secret: {{secretName: tls}}}}]\n{secret}");
+    let report = verify(&redis(start, &volume), None, &["--event", "pod-deleted"]);
+    assert!(report["exit"]["code"] == exit && report["findings"].to_string().contains(text), "{report:#}");
+}
+
 /// The result of one scenario with these steps.
 fn scenario(manifests: &str, steps: &[&str]) -> Value {
     let feature = format!("Feature: Own\n@OWN-1\nRule: It holds\nScenario: one\n{}\n", steps.join("\n"));

@@ -1,8 +1,9 @@
 //! A NetworkPolicy keeps the Redis pods from each other.
 
 use crate::{
-    manifest::{Object, selector},
-    rules::{Facts, Rule, explanation::Explanation},
+    manifest::{Object, applications::policies, roles::Server, selector},
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    survival::view::ProblemKind,
 };
 use serde_json::Value;
 
@@ -10,6 +11,7 @@ pub(super) const RULE: Rule = Rule {
     id: "policy-blocks-replication",
     explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, also that of replicas and Sentinels.",
     fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel.",
+    confirm,
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {app: shop}}}]}]}",
@@ -18,18 +20,33 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    context.problem_of(&[ProblemKind::SentinelWithoutPeers])?;
+    let (policy, port) = (separating(context.facts, context.server())?, context.server().port);
+    let why = format!("the Sentinels do not reach each other: no NetworkPolicy admits their own pods at port {port}");
+    Some(context.explain(why).at(policy.place_of("/spec/ingress")))
+}
+
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (labels, port) = (facts.workload(&facts.redis.server)?.labels(), facts.redis.server.port);
-    let is_ingress = |policy: &&Object| policy.json["spec"]["policyTypes"].as_array().is_none_or(|types| types.contains(&"Ingress".into()));
-    let policies: Vec<&Object> = facts.redis.policies.iter().filter_map(|key| facts.set.get(key)).filter(is_ingress).collect();
-    let any = |list: &Value, fits: &dyn Fn(&Value) -> bool| list.as_array().is_none_or(|items| items.is_empty() || items.iter().any(fits));
+    if let Some(policy) = separating(facts, &facts.redis.server).filter(|_| facts.is_replicated()) {
+        let why = "the replicas could not reach their master: no NetworkPolicy admits the Redis pods themselves";
+        return Some(facts.warn(why).about(policy, "/spec"));
+    }
+    let mut sentinels = facts.sentinels().into_iter().map(|sentinel| &sentinel.server).filter(|server| server.replicas > Some(1));
+    let (policy, port) = sentinels.find_map(|server| Some((separating(facts, server)?, server.port)))?;
+    let why = format!("the Sentinels could not reach each other: no NetworkPolicy admits their own pods at port {port}");
+    Some(facts.warn(why).about(policy, "/spec/ingress"))
+}
+
+/// The first policy that selects the pods of this server, if none admits them to each other.
+fn separating<'a>(facts: &Facts<'a>, server: &Server) -> Option<&'a Object> {
+    let workload = facts.workload(server).filter(|_| server.port != 0)?;
+    let is_own = |peer: &Value| peer.get("podSelector").is_none_or(|pods| selector::matches(pods, workload.labels()));
     let admits = |rule: &Value| {
-        any(&rule["from"], &|peer| peer.get("podSelector").is_none_or(|pods| selector::matches(pods, labels)))
-            && any(&rule["ports"], &|entry| {
-                entry["port"].as_u64().is_none_or(|number| number == u64::from(port)) || entry.get("endPort").is_some()
-            })
+        rule["from"].as_array().is_none_or(|peers| peers.is_empty() || peers.iter().any(is_own))
+            && policies::has_port(rule, server.port, &workload)
     };
-    let is_admitted = policies.iter().flat_map(|policy| policy.items_at("/spec/ingress")).any(|(_, rule)| admits(rule));
-    let policy = policies.first().filter(|_| facts.is_replicated() && port != 0 && !is_admitted)?;
-    Some(facts.warn("the replicas could not reach their master: no NetworkPolicy admits the Redis pods themselves").about(policy, "/spec"))
+    let isolating = policies::isolating(facts.set, &workload, "ingress");
+    let is_admitted = isolating.iter().flat_map(|policy| policy.items_at("/spec/ingress")).any(|(_, rule)| admits(rule));
+    isolating.first().copied().filter(|_| !is_admitted)
 }

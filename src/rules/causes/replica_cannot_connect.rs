@@ -35,7 +35,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// The replica's last error since it was last in sync. A refused login counts among the last few: its fast retries cause other errors.
-pub(super) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
+pub(in crate::rules) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
     let lines = context.logs().next_back()?.lines.iter().rev().map(String::as_str);
     let since = lines.take_while(|line| !Logged::InSync.is_in(line));
     let errors = since.filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line));

@@ -41,6 +41,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         SymptomKind::NotPromoted { .. } if not_elected.is_some() || view.monitors().all(|(_, monitor)| outvoted(monitor)) => {
             view.monitors().find(|(_, monitor)| outvoted(monitor))?
         }
+        SymptomKind::Miscounts => {
+            let (member, monitor) = view.monitors().find(|(_, monitor)| dead(context.observation, monitor) > 0)?;
+            let (pod, votes, counted) = (&member.pod, monitor.votes_needed(), monitor.other_sentinels + 1);
+            let why = format!("the Sentinel of {pod} still counts dead Sentinels, so its majority is {votes} of {counted}");
+            return Some(explain(context.facts, member, why));
+        }
         _ => return None,
     };
     let why = format!(

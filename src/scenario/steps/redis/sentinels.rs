@@ -71,8 +71,9 @@ impl World {
         let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
         let change =
             "Give each Sentinel a `sentinel myid` and an announced name that outlive its pod. After scaling down, run `SENTINEL RESET *`.";
-        counted.map_err(|late| late.standing_at(self.stage.place_of_monitor()).fixed_by(change))?;
-        Ok(run)
+        let Err(late) = counted else { return Ok(run) };
+        let failure = late.standing_at(self.stage.place_of_monitor()).fixed_by(change);
+        Err(self.miscounted(&run, failure).await)
     }
 
     /// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.

@@ -126,8 +126,9 @@ impl Stage {
         let place = config.and_then(|config| place_of_directive(&config, &cause.last_words)).unwrap_or(place);
         let log =
             if cause.last_words.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", cause.last_words.join(" / ")) };
+        let of_file = self.doubt_about_file(object, ending, &cause.last_words).await;
         let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text)).standing_at([place]).caused_by(cause);
-        self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt))
+        self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt.or(of_file)))
     }
 
     /// Whether a container runs beside Redis or Sentinel, which start without it.

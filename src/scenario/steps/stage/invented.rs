@@ -76,6 +76,15 @@ impl Stage {
         Ok(())
     }
 
+    /// The stand-in whose file the log of a container names. Such a file is empty, which no certificate may be.
+    pub(super) async fn doubt_about_file(&self, workload: &Object, container: &str, log: &[String]) -> Option<String> {
+        let (set, written) = (self.set.as_ref().filter(|_| self.is_complete)?, self.case.subject.manifests().await.ok()?);
+        let container = Workload::of(workload)?.containers().find(|other| other.name() == container)?;
+        let words = log.iter().flat_map(|line| line.split(|letter: char| letter.is_whitespace() || "'\":,()".contains(letter)));
+        let mut sources = words.filter_map(|word| container.source_of_file(word)).map(|(source, _)| source);
+        sources.find(|source| set.get(source).is_some() && written.get(source).is_none()).as_ref().map(supply)
+    }
+
     /// The stand-in that may be why a workload crashes. Redis takes any password; an application may check its credentials.
     pub(super) fn doubt_about_crash(&self, workload: &ObjectKey) -> Step<Option<String>> {
         let (set, is_redis) = (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));

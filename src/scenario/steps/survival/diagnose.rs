@@ -57,6 +57,13 @@ impl World {
         self.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
     }
 
+    /// The failure for Sentinels that count other members than there are.
+    pub(in crate::scenario::steps) async fn miscounted(&mut self, run: &Run, failure: Failure) -> Failure {
+        let mut symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
+        symptoms.push(Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: failure.to_string() });
+        self.with_findings(run, failure, symptoms).await
+    }
+
     pub(super) async fn with_findings(&mut self, run: &Run, failure: Failure, symptoms: Vec<Symptom>) -> Failure {
         if !failure.is_violation() {
             return failure;
