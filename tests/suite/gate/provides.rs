@@ -127,10 +127,11 @@ fn a_way_closes_although_no_file_has_a_client(#[case] from: &str, #[case] to: &s
 }
 
 #[rstest]
-#[case::its_client_follows("queue", 0, "warning[way-closed]")]
-#[case::its_client_stays("jobs", 1, "Deployment default/worker")]
-fn a_service_is_renamed(#[case] host: &str, #[case] exit: i32, #[case] words: &str) {
-    let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker_at("jobs"))];
+#[case::its_client_follows("jobs", "queue", 0, "warning[way-closed]")]
+#[case::its_client_had_the_new_name("queue", "queue", 0, "warning[way-closed]")]
+#[case::its_client_stays("jobs", "jobs", 1, "Deployment default/worker")]
+fn a_service_is_renamed(#[case] old_host: &str, #[case] host: &str, #[case] exit: i32, #[case] words: &str) {
+    let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker_at(old_host))];
     let after = [("a/v.yaml", &*SERVICE.replace("name: jobs", "name: queue")), ("a/w.yaml", &worker_at(host))];
     expect(&between(&before, &after, &[]), exit, words);
 }
@@ -184,6 +185,14 @@ fn a_flux_variable_is_added(#[case] reference: &str, #[case] words: &str) {
 }
 
 const COMPOSE: &str = "services:\n  kv:\n    image: redis:7\n    restart: always\n";
+
+#[rstest]
+#[case::no_client("", 4, "Redis listens on port 6379 in place of 7000. No client")]
+#[case::its_client_follows("  shop: {image: shop, environment: {REDIS_URL: 'redis://kv:7000'}}\n", 0, PASSES)]
+fn a_compose_redis_gets_another_port(#[case] client: &str, #[case] exit: i32, #[case] words: &str) {
+    let before = format!("{COMPOSE}    command: --port 7000\n{client}");
+    expect(&between(&[("c/compose.yaml", &before)], &[("c/compose.yaml", &before.replace("7000", "6379"))], &[]), exit, words);
+}
 
 #[test]
 fn a_dropped_restart_policy_is_said() {

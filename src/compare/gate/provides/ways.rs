@@ -18,6 +18,8 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
+const NO_CLIENT: &str = "No client of this Redis is in these files, so nothing shows that they follow.";
+
 pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     let mut all = Vec::new();
     let open: Vec<ServicePort> = pair.new.roles.redis.iter().flat_map(|redis| ways(&pair.new, redis)).collect();
@@ -27,6 +29,7 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
         all.extend(followed.unpublished());
         // Only the services of its project know the names of a Compose service, and a run tries their connections.
         if pair.old.is_of_compose(old) {
+            all.extend(followed.other_port());
             continue;
         }
         let (before, after) = (ways(&pair.old, old), ways(&pair.new, new));
@@ -73,6 +76,19 @@ impl Followed<'_> {
         self.usage.connections.iter().filter(|connection| connection.dial.is_some())
     }
 
+    fn has_no_client(&self) -> bool {
+        self.connections().next().is_none() && self.pair.new.usage(self.new).connections.iter().all(|connection| connection.dial.is_none())
+    }
+
+    /// In Compose, clients name the port on which Redis listens.
+    fn other_port(&self) -> Option<Loss> {
+        let port = |redis: &Redis| (!redis.server.config.has_unknown_lines()).then(|| redis.server.entrance().0);
+        let (before, after) = (port(self.old)?, port(self.new)?);
+        let text = format!("Redis listens on port {after} in place of {before}. {NO_CLIENT}");
+        let fix = "Give all clients the new port, and then accept this finding.";
+        (before != after && self.has_no_client()).then(|| self.loss(WAY_CLOSED, Severity::Untested, None, text, fix))
+    }
+
     /// `stays` says that another way of the base is still open.
     fn closed(&self, way: &ServicePort, stays: bool) -> Loss {
         let (view, ServicePort { key, port, .. }) = (&self.pair.new, way);
@@ -92,8 +108,8 @@ impl Followed<'_> {
             return loss(Severity::Error, "/spec/ports", format!("{gone}, and {client} still connects to it."), keep);
         }
         let is_internal = was.is_some_and(|was| matches!(json::text(&was.json, "/spec/type"), "" | "ClusterIP"));
-        if self.connections().next().is_none() && (!stays || is_internal && !way.headless) {
-            let text = format!("{gone}. No client of this Redis is in these files, so nothing shows that they follow.");
+        if self.has_no_client() && (!stays || is_internal && !way.headless) {
+            let text = format!("{gone}. {NO_CLIENT}");
             return loss(
                 Severity::Untested,
                 "/spec/ports",
