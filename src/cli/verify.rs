@@ -272,6 +272,9 @@ impl Verify {
             for subject in session.subjects.all.iter().filter(is_system) {
                 session.wait_for(add_other_findings(&mut run.verdict, subject, session.redactor(), run.limited_by.is_empty()));
             }
+            let tried = session.subjects.all.iter().filter(|subject| cases.iter().any(|case| Arc::ptr_eq(&case.subject, subject)));
+            let readers: Vec<_> = tried.filter_map(|subject| session.wait_for(subject.reader(session.redactor()))).collect();
+            rules::try_advice(&readers, &config, run.verdict.findings_mut());
         }
         if self.from.is_some()
             && run.unmeasured.is_none()

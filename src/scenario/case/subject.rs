@@ -236,8 +236,8 @@ impl Subject {
     pub async fn needed(&self) -> Needed {
         let needed = self.needed.get_or_init(|| async {
             let set = self.manifests().await?;
-            let relevant = set.relevant(&Roles::of(&set));
-            Ok((Arc::new(relevant.set), relevant.left_alone))
+            let (roles, applications) = (Roles::of(&set), self.applications().await);
+            Ok((Arc::new(set.relevant(&roles).set), applications.unrelated(&set, &roles)))
         });
         needed.await.clone()
     }
@@ -265,6 +265,13 @@ impl Subject {
             rules::check(&Index::of(&set), &Roles::of(&set), |redis| self.config.usage(&applications, redis))
         };
         self.predictions.get_or_init(predict).await
+    }
+
+    /// The set that is applied, for advice to be tried on; `None` if it cannot be read.
+    pub(crate) async fn reader(&self, redactor: &Redactor) -> Option<rules::Reader> {
+        let (set, applications) = (self.manifests().await.ok()?, self.applications().await);
+        let (name, releases) = (self.system.name.clone(), self.releases.get().cloned().unwrap_or_default());
+        Some(rules::Reader { name, roles: Roles::of(&set), set, applications, releases, redactor: redactor.clone() })
     }
 
     /// What Redis needs after an upgrade to the same manifests; `None` if that is [`Self::needed`].
