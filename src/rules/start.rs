@@ -1,7 +1,7 @@
 //! The manifests cannot be read or applied.
 
 use crate::{
-    manifest::{BuildRepair, Edit, Object, Refusal, Source, json::every_text},
+    manifest::{BuildRepair, Container, Edit, Object, Refusal, Source, Workload, json::every_text},
     rules::{Category, Facts, Rule, explanation::Explanation},
     verdicts::{
         finding::{Finding, Fix},
@@ -29,6 +29,12 @@ const LONGEST_LABEL: usize = 63;
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (workload, mut names) = (facts.object().filter(|object| object.obstacle().is_none())?, Vec::new());
+    // The API server takes such a template, and refuses each of its pods.
+    let is_padded = |container: &Container<'_>| container.json["image"].as_str().is_some_and(|image| image.trim() != image);
+    if let Some(container) = Workload::of(workload).and_then(|workload| workload.containers().find(is_padded)) {
+        let why = "the API server refuses its pods: the image must not have leading or trailing whitespace";
+        return Some(facts.warn(why).at(workload.place_of(&format!("{}/image", container.pointer))).fails(Source::Written));
+    }
     every_text(&workload.json["spec"], &mut names);
     let used =
         names.into_iter().collect::<BTreeSet<_>>().into_iter().filter_map(|name| facts.set.named("Secret", workload.namespace(), name));

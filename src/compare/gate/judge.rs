@@ -139,12 +139,13 @@ fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
     let of_runs = changes.findings.iter().enumerate().filter(|(index, _)| !changes.is_old(*index));
     let of_runs: Vec<Finding> =
         of_runs.filter(|(_, one)| normal(one.system.as_ref()) == normal(set.name.as_ref())).map(|(_, one)| one.finding.clone()).collect();
+    let has_one_redis = followed(set).len() == 1;
     for Loss { finding, .. } in &set.losses {
         let says_it = |other: &Finding| {
             let is_as_severe = other.severity >= finding.severity || other.accepted.is_some();
-            // A client that fails in a run shows what follows from these.
+            // A client that fails in a run shows what follows from these, unless it may be that of another Redis.
             let is_effect = match finding.id.as_str() {
-                WAY_CLOSED => category(&other.id) == Category::Client,
+                WAY_CLOSED => has_one_redis && category(&other.id) == Category::Client,
                 id => id == WORKLOAD_NOT_RESTARTED && other.id == id,
             };
             other.has_cause_of(finding) && is_as_severe || is_effect && other.severity == Severity::Error

@@ -90,6 +90,7 @@ fn each_example_fires_and_its_near_miss_does_not() {
     Some("no more are started")
 )]
 #[case("too-few-replicas-to-write", "redis.conf: min-replicas-to-write 3\nspec: {replicas: 3}", None)]
+#[case("manifests-do-not-start", "container: {image: 'redis:7 '}", None)]
 #[case("too-few-replicas-to-write", "redis.conf: min-replicas-to-write 1", Some("no more are started"))]
 fn a_fault_is_an_error_or_names_its_assumption(#[case] id: &str, #[case] example: &str, #[case] assumption: Option<&str>) {
     let finding = findings(&set(example)).into_iter().find(|finding| finding.id == id).expect("a finding");
