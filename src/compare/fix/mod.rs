@@ -58,7 +58,7 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
         request,
         options: options(&what.of_a_path()),
         system: what.manifests_given().map(|_| [names, options(&what)].concat()),
-        outside: Outside::of(&deployments, &here, &copies, &loading)?,
+        outside: Outside::of(&deployments, &here, &copies, &loading),
         scratch: copies,
         here: here.clone(),
         loading: loading.clone(),

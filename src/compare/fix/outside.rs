@@ -11,7 +11,7 @@ use crate::{
         roles::Redis,
     },
     rules::{self, guard, guard::Passed},
-    scenario::{problem::Problem, selection::problem_of},
+    scenario::problem::Problem,
     verdicts::finding::Finding,
 };
 use anyhow::Context as _;
@@ -29,6 +29,8 @@ pub(super) struct Outside {
     loading: LoadOptions,
     /// Each with the absolute paths that it is made from.
     readers: Vec<(Candidate, BTreeSet<PathBuf>)>,
+    /// Why they could not be found.
+    not_searched: Option<String>,
 }
 
 /// A change that passed the guard on the deployment of its finding.
@@ -47,7 +49,7 @@ fn has(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
 
 impl Outside {
     /// Searches the Git repository of these deployments, or without one the folder that holds their files, if that is in `here`.
-    pub(super) fn of(own: &[Deployment], here: &Path, scratch: &Path, options: &LoadOptions) -> Result<Self, Problem> {
+    pub(super) fn of(own: &[Deployment], here: &Path, scratch: &Path, options: &LoadOptions) -> Self {
         let absolute = |path: &Path| normal(&here.join(path));
         let sources: BTreeSet<PathBuf> = own.iter().flat_map(|one| one.sources(options)).map(|path| absolute(&path)).collect();
         let above =
@@ -57,7 +59,10 @@ impl Outside {
         let top = above().find(|folder| folder.join(".git").exists()).or_else(|| above().find(holds_all));
         let charts = ChartOptions { offline: options.charts.offline, cache: options.charts.cache.clone(), ..ChartOptions::default() };
         let loading = LoadOptions::new(charts, options.trust.clone());
-        let all = top.map(|top| in_repository(&relative(here, &top), &loading)).transpose().map_err(problem_of)?.unwrap_or_default();
+        let (all, not_searched) = match top.map(|top| in_repository(&relative(here, &top), &loading)).transpose() {
+            Ok(all) => (all.unwrap_or_default(), None),
+            Err(error) => (Vec::new(), Some(format!("Check the other deployments that read this file. They were not searched: {error}"))),
+        };
         let given: BTreeSet<PathBuf> =
             own.iter().flat_map(|one| one.same.iter().chain([&one.candidate])).map(|one| absolute(one.path())).collect();
         let reader = |candidate: Candidate| {
@@ -65,16 +70,19 @@ impl Outside {
             (its.iter().any(|path| has(&sources, path)) || sources.iter().any(|path| has(&its, path))).then_some((candidate, its))
         };
         let readers = all.into_iter().filter(|candidate| !given.contains(&absolute(candidate.path()))).filter_map(reader).collect();
-        Ok(Self { here: here.to_owned(), scratch: scratch.join("outside"), loading, readers })
+        Self { here: here.to_owned(), scratch: scratch.join("outside"), loading, readers, not_searched }
     }
 
     /// The migration steps that only they need. The inner error is why the change is dropped.
     pub(super) async fn judge(&self, change: &Change<'_>, config: &Config) -> Result<Result<Vec<String>, String>, Problem> {
         let files: Vec<PathBuf> = change.edits.iter().filter_map(Edit::file).map(|file| normal(&self.here.join(file))).collect();
-        let (usage, mut steps) = (|applications: &Applications, redis: &Redis| config.usage(applications, redis), Vec::new());
+        let usage = |applications: &Applications, redis: &Redis| config.usage(applications, redis);
+        let mut steps = Vec::from_iter(self.not_searched.clone());
         for (candidate, sources) in self.readers.iter().filter(|(_, sources)| files.iter().any(|file| has(sources, file))) {
             let dropped = |reason: String| Ok(Err(format!("in {}, which reads the same file, {reason}", candidate.name())));
-            let its = match Tree::read(&self.here, sources.iter().cloned()) {
+            // Without these, a file of secrets that git ignores would keep the copy from building.
+            let ignores = sources.iter().flat_map(|path| path.ancestors().map(|folder| folder.join(".gitignore")));
+            let its = match Tree::read(&self.here, sources.iter().cloned().chain(ignores)) {
                 Ok(tree) => tree,
                 Err(error) => return dropped(format!("{error:#}")),
             };

@@ -69,8 +69,10 @@ impl Scan {
     pub(super) fn of(top: &Path, is_whole: bool, options: &LoadOptions) -> Result<Self, ManifestError> {
         if is_one_deployment(top) {
             let mut scan = Self::of_one(Candidate::named(top, options));
-            if top.join("Chart.yaml").is_file() {
-                let tree = walk(top, false)?.tree;
+            // Loading the chart reports the files that it needs and cannot read.
+            if top.join("Chart.yaml").is_file()
+                && let Ok(Walk { tree, .. }) = walk(top, false)
+            {
                 scan.values = unused_values::among(&tree.files, &Rendered::of(top, &tree, &options.trust), &BTreeSet::new());
             }
             return Ok(scan);

@@ -146,6 +146,7 @@ fn a_dependency_that_is_switched_off_is_not_pulled(#[case] fields: &str, #[case]
 #[case::elsewhere("blog", "{sessions: {redis: {enabled: true, host: mail}}, mounts: {redis-credentials: {key: a}}}", 0)]
 #[case::an_operator("redis-operator", "{}", 0)]
 #[case::turned_on("blog", "{redis: {enabled: true}}", 4)]
+#[case::one_of_its_ways("blog", "{redis-ha: {enabled: false}}", 4)]
 #[case::one_of_two("blog", "{redis: {enabled: false}, valkey: {enabled: true}}", 4)]
 fn a_chart_that_cannot_be_pulled_is_untested_if_it_runs_a_redis(#[case] chart: &str, #[case] values: &str, #[case] code: i32) {
     let spec = format!("{{chart: {{spec: {{chart: {chart}, sourceRef: {{kind: HelmRepository, name: charts}}}}}}, values: {values}}}");
@@ -182,6 +183,21 @@ fn an_ignored_file_of_secrets_is_left_out(#[case] lines: &str, #[case] file: &st
     let answer = with_overlay(lines).check("live");
     answer.is_judged_with(file);
     assert!(!answer.output.contains("smtp "), "{}", answer.output);
+}
+
+#[rstest]
+#[case::has_the_password("true", 0, "stand-in for redis.password")]
+#[case::may_turn_redis_on("false", 4, "it may turn Redis on")]
+fn an_ignored_values_file_is_left_out(#[case] is_on: &str, #[case] code: i32, #[case] words: &str) {
+    let (values, redis) =
+        (format!("redis: {{enabled: {is_on}, password: ''}}"), format!("{{{{ if .Values.redis.enabled }}}}\n{REDIS}{{{{ end }}}}"));
+    let files = [
+        (".gitignore", "secrets.yaml"),
+        ("helmfile.yaml", "releases: [{name: post, chart: ./post, values: [secrets.yaml]}]"),
+        ("post/values.yaml", &values),
+        ("post/templates/redis.yaml", &redis),
+    ];
+    Scene::with_chart("", &files).check("helmfile.yaml -v").expect(code, words);
 }
 
 #[rstest]

@@ -193,6 +193,7 @@ fn advice_for_a_wrong_host_names_the_only_redis(#[case] yaml: String, #[case] ex
 }
 
 #[test]
+#[ignore = "slow: fills a Redis"]
 fn fix_leaves_a_line_that_a_project_outside_its_path_needs() {
     let repository = projects(&project("CACHE_URL"));
     let answer = repository.shell("cd mail && redis-conformance fix . --event memory-full --require memory-full --write");

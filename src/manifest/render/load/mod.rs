@@ -13,7 +13,7 @@ use super::{
     sources::declared,
 };
 use crate::{
-    base::trust::Trust,
+    base::{products::mentions_redis, trust::Trust},
     manifest::{
         Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
         object::{
@@ -265,6 +265,7 @@ impl Loader {
             }
             Err(error) => return Err(failed.unwrap_or(error)),
         };
+        let of_redis = lacking.iter().find(|one| mentions_redis(&one.name)).map(|one| (one.place.clone(), one.name.clone()));
         for one in lacking {
             remarks.push((one.place.clone(), format!("{} {}", one.name, ignore::LEFT_OUT)));
             self.releases.referred.extend(ignore::gitignores(&one.file));
@@ -273,6 +274,10 @@ impl Loader {
         self.refused = self.refused.take().or(failed);
         let path = given.to_owned();
         let mut set = blocking(given, move || build.objects(&path, &output, &rendered_in, charts)).await?;
+        if let Some((place, name)) = of_redis.filter(|_| Roles::of(&set).servers().next().is_none()) {
+            let words = format!("it needs {name}, which git ignores and which may hold its Redis; create that file first");
+            return Err(ManifestError::Release { place, words });
+        }
         set.remarks.append(&mut remarks);
         Ok(set)
     }

@@ -58,6 +58,9 @@ impl Installed {
     async fn of(release: &Release, place: Option<Place>, options: &LoadOptions) -> Result<(Self, ManifestSet), String> {
         let mut prepared = Prepared::of(release, options).await?;
         let set = prepared.install().await?;
+        if let Some(file) = prepared.left_out.first().filter(|_| prepared.may_run_redis() && !has_server(&set)) {
+            return Err(format!("{} is missing and git ignores it, and it may turn Redis on; create that file first", file.display()));
+        }
         options.charts.secrets.learn(&prepared.set, &set.objects);
         Ok((Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() }, set))
     }

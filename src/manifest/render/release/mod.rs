@@ -29,7 +29,10 @@ mod variables;
 use super::overlay::Overlay;
 pub(in crate::manifest) use crate::manifest::redis::concern::may_declare;
 use crate::{
-    base::{products::mentions_redis, redact::Redactor},
+    base::{
+        products::{is_redis, mentions_redis},
+        redact::Redactor,
+    },
     manifest::{
         Place,
         object::{files, yaml},
@@ -238,7 +241,8 @@ impl Release {
             }
         }
         values::lay_over(&mut all, &self.all_set(options).iter().map(Set::document).collect::<Vec<_>>());
-        let named_one = !below_redis(&all).is_empty();
+        // A key such as `redis-ha` may be only one of the chart's ways to run Redis.
+        let named_one = values::leaves(&all).keys().any(|at| at.to_lowercase().split('/').any(is_redis));
         values::without_absent_redis(&mut all, true);
         let is_named = [name.as_str(), declared_as, all["image"].to_string().as_str()].into_iter().any(mentions_redis);
         mentions_redis(name) && name.ends_with("-operator") || named_one && !is_named && below_redis(&all).is_empty()

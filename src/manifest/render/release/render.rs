@@ -10,7 +10,7 @@ use super::{
     values::{self, Change, Set, Values},
 };
 use crate::{
-    base::trust::Trust,
+    base::{products::mentions_redis, trust::Trust},
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, Place,
         object::{files, json::text, kinds, pointer},
@@ -108,8 +108,17 @@ impl Prepared {
         })
     }
 
+    /// Whether its values have a switch or a setting for a Redis.
+    pub(super) fn may_run_redis(&self) -> bool {
+        values::leaves(&self.chart.with_defaults(&merged(&self.values, &self.set))).keys().any(|at| mentions_redis(at))
+    }
+
     /// The objects in the order of an installation, placed in their templates.
     pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
+        // An empty password is likely set by the file of secrets that is left out.
+        if !self.left_out.is_empty() {
+            self.stand_ins.put_passwords(&self.chart.with_defaults(&merged(&self.values, &self.set)));
+        }
         let output = match self.template(Revision::Install, &[]).await {
             Ok(output) => output,
             Err(words) => Box::pin(self.find_stand_ins(words)).await?,

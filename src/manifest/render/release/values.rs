@@ -167,7 +167,7 @@ pub(super) fn admitted(path: PathBuf, trust: &Trust) -> Result<PathBuf, String> 
 }
 
 /// Every value that is no map, by its pointer.
-fn leaves(json: &Value) -> BTreeMap<String, &Value> {
+pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
     let (mut open, mut leaves) = (vec![(String::new(), json)], BTreeMap::new());
     while let Some((at, value)) = open.pop() {
         match value {

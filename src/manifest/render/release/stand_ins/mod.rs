@@ -3,13 +3,17 @@
 mod actions;
 mod search;
 
-use super::{chart::Chart, values::Change};
+use super::{
+    chart::Chart,
+    values::{self, Change},
+};
 use crate::{
     base::products::mentions_redis,
     manifest::{
         Index, ManifestSet, Object, Roles, Workload,
         object::{json, pointer},
         redis::concern::is_password,
+        render::secrets::STAND_IN_PASSWORD,
     },
 };
 use actions::Action;
@@ -101,6 +105,13 @@ impl StandIns {
         self.0.insert(one.at.clone(), one);
     }
 
+    /// Gives each empty password among these values a stand-in.
+    pub(super) fn put_passwords(&mut self, all: &Value) {
+        for (at, _) in values::leaves(all).into_iter().filter(|(at, value)| is_password_at(at) && *value == "") {
+            self.put(StandIn { at, value: STAND_IN_PASSWORD.into(), is_marker: true, is_required: true });
+        }
+    }
+
     /// As `--set` has them.
     pub(super) fn keys(&self) -> Vec<String> {
         self.0.values().map(StandIn::key).collect()
@@ -129,6 +140,9 @@ impl StandIns {
         let settings: Vec<String> = own.iter().flat_map(|object| settings(object, &index, &roles)).chain(addresses(&set)).collect();
         let files: BTreeSet<_> = own.iter().map(|object| &object.place.file).collect();
         let templates: Vec<(String, String)> = files.into_iter().flat_map(|file| chart.template_at(file)).collect();
+        // A number or a choice leaves no marker in a config file that a Secret holds.
+        let secrets: BTreeSet<_> = index.relevant(&roles).filter(|object| object.kind() == "Secret").map(|one| &one.place.file).collect();
+        let of_secrets: Vec<(String, String)> = secrets.into_iter().flat_map(|file| chart.template_at(file)).collect();
         let mut helpers = BTreeMap::<_, Vec<_>>::new();
         for action in chart.templates().into_iter().flat_map(actions::of) {
             helpers.entry(action.helper).or_default().push(action);
@@ -145,8 +159,10 @@ impl StandIns {
             }
             false
         };
-        let decides =
-            |one: &&StandIn| settings.iter().any(|text| one.is_in(text)) || templates.iter().any(|template| steers(one, template));
+        let decides = |one: &&StandIn| {
+            let mut templates = templates.iter().chain(of_secrets.iter().filter(|_| !one.is_marker));
+            settings.iter().any(|text| one.is_in(text)) || templates.any(|template| steers(one, template))
+        };
         suspects.find(decides).map(StandIn::key)
     }
 
