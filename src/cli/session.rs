@@ -14,7 +14,7 @@ use crate::{
     manifest::LoadOptions,
     report::{
         Event, Origin, Purpose, Run,
-        evidence::{Clock, Store, run_id},
+        evidence::{Clock, Store, reserve_run},
         same_redis,
     },
     scenario::{
@@ -66,8 +66,9 @@ impl Session {
         let (events, receiver) = unbounded_channel();
         let provider = target::provider(&what.place, config, keep, events.clone())?;
         let clock = Clock::start();
-        let id = run_id(clock.began(), std::process::id());
-        let store = Store::open(&what.evidence_root()?, &id, clock).map_err(anyhow::Error::from)?;
+        let root = what.evidence_root()?;
+        let id = reserve_run(&root, clock).map_err(anyhow::Error::from)?;
+        let store = Store::open(&root, &id, clock).map_err(anyhow::Error::from)?;
         store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
         panics::keep_in(store.folder().to_path_buf());
         let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;

@@ -18,7 +18,7 @@ pub use recorded::Recorded;
 pub use slug::slug;
 use std::{io, path::PathBuf};
 pub use store::{Store, free_mebibytes};
-pub(crate) use store::{redact, redact_finding, replacement_for};
+pub(crate) use store::{redact, redact_finding, replacement_for, reserve_run};
 
 /// Evidence cannot be kept.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! The folder of a run: checked before anything starts, locked while it runs, and old ones removed.
 
-use super::{Clock, Evidence, EvidenceError, Excerpts, slug};
+use super::{Clock, Evidence, EvidenceError, Excerpts, run_id, slug};
 use crate::{
     base::redact::Redactor,
     verdicts::{Outcome, ScenarioResult},
@@ -63,6 +63,20 @@ pub(crate) fn replacement_for(root: &Path, spare: Option<PathBuf>) -> Result<Opt
     // Within a run, `TMPDIR` is a folder that is removed at its end.
     let temporary = tempfile::Builder::new().prefix("redis-conformance-evidence-").tempdir_in("/tmp");
     Ok(Some(temporary.map_err(|cause| EvidenceError::Unwritable { path: root.into(), cause })?.keep()))
+}
+
+/// Makes the folder of a run that begins now, under a name that no other run in `root` has.
+pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceError> {
+    let mut number = std::process::id();
+    loop {
+        let id = run_id(clock.began(), number);
+        let path = root.join(&id);
+        fs::create_dir_all(root).map_err(|cause| EvidenceError::Unwritable { path: path.clone(), cause })?;
+        match fs::create_dir(&path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            made => return made.map(|()| id).map_err(|cause| EvidenceError::Unwritable { path, cause }),
+        }
+    }
 }
 
 impl Store {
@@ -229,6 +243,14 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn runs_that_begin_at_the_same_time_get_a_folder_each() {
+        let (root, clock) = (tempfile::tempdir().expect("a temporary folder"), Clock::start());
+        let open = || Store::open(root.path(), &reserve_run(root.path(), clock).expect("a name"), clock).expect("opens");
+        let (first, second) = (open(), open());
+        assert_ne!(first.folder(), second.folder());
+    }
 
     #[test]
     fn the_oldest_finished_runs_are_removed_and_living_ones_stay() {
