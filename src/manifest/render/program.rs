@@ -95,7 +95,10 @@ fn words_of(errors: &str) -> String {
             .collect::<Vec<_>>()
             .join(" ");
     }
-    let bare = line.strip_prefix("error:").or_else(|| line.strip_prefix("Error:")).unwrap_or(errors).trim();
+    // Without its logger, kubectl prints the further lines as they are.
+    let further = errors.lines().skip_while(|other| *other != line).map(str::trim).filter(|line| !line.is_empty());
+    let further = further.collect::<Vec<_>>().join("\n");
+    let bare = further.strip_prefix("error:").or_else(|| line.strip_prefix("Error:")).unwrap_or(errors).trim();
     if bare.is_empty() { "it failed without a word".to_owned() } else { bare.to_owned() }
 }
 
@@ -109,6 +112,7 @@ mod tests {
         assert_eq!(words_of(logged), "accumulating resources: 'x \"y\"'");
         assert_eq!(words_of("Error: no such file\n"), "no such file");
         assert_eq!(words_of("error: no such file\n"), "no such file");
+        assert_eq!(words_of("# Warning: old\nerror: one\n  two\n"), "one\ntwo");
         assert_eq!(words_of("something\nelse"), "something\nelse");
         assert_eq!(words_of("E1222 09:40:01.1 7 run.go:72] \"command failed\" err=<\n\tone\n\ttwo\n >\n"), "one\ntwo");
         assert_eq!(words_of("Error: a:4\n  executing a:\n    nil pointer\n\nUse --debug"), "a:4 executing a: nil pointer");
