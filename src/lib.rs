@@ -1,9 +1,11 @@
 //! Proves that what a document promises about a Redis deployment is true of its Kubernetes manifests.
 //!
-//! This library is the inside of the program `redis-conformance`. It offers three things to other programs, which keep working from one release
+//! This library is the inside of the program `redis-conformance`. It offers these things to other programs, which keep working from one release
 //! to the next:
 //!
 //! * [`cargo_test`] makes each guarantee and each event a test of `cargo test`.
+//! * [`Steps`] adds your own steps in Rust to such a test program.
+//! * [`Deployment`] runs your manifests for a plain test, breaks them on purpose, and gives your code a client or an address.
 //! * [`cli::main`] runs the whole program, as part of a program of your own.
 //! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a file, a folder or a kustomization, each field
 //!   with its file, line and column.
@@ -13,7 +15,10 @@
 // Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to Cucumber for everything else.
 extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
-pub use cli::cargo_test::cargo_test;
+pub use cli::{
+    cargo_test::cargo_test,
+    own_code::{Answer, Deployment, DeploymentBuilder, Error, Scenario, StepFn, Steps},
+};
 use cucumber_rs::{Parameter, Step, World, feature, gherkin, given, step, tag, then, when};
 use scenario::steps::codegen;
 

@@ -2,6 +2,9 @@
 //!
 //! The names of its tests and the tag `@variant` are released.
 
+#[path = "team/own_code.rs"]
+mod own_code;
+
 use libtest_mimic::{Arguments, Trial};
 use std::{
     env, fs,
@@ -47,9 +50,9 @@ const FEATURE: &str = r#"Feature: Shop
 "#;
 
 macro_rules! trials {
-    ($($(#[$condition:meta])* $test:ident),* $(,)?) => {
-        vec![$($(#[$condition])* Trial::test(stringify!($test), || {
-            $test();
+    ($($(#[$condition:meta])* $($test:ident)::+),* $(,)?) => {
+        vec![$($(#[$condition])* Trial::test(stringify!($($test)::+).replace(' ', ""), || {
+            $($test)::+();
             Ok(())
         })),*]
     };
@@ -57,8 +60,11 @@ macro_rules! trials {
 
 fn main() -> ExitCode {
     let name = env::args_os().next().unwrap_or_default();
+    if name == own_code::PLAIN_TEST {
+        return own_code::plain_test();
+    }
     if !Path::new(&name).file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"team-")) {
-        return redis_conformance::cargo_test(&[]);
+        return own_code::steps().cargo_test(&[]);
     }
     let trials = trials![
         guarantees_and_events_are_listed_without_a_run,
@@ -70,12 +76,22 @@ fn main() -> ExitCode {
         a_required_event_without_a_test_fails_the_run,
         a_run_that_cannot_start_fails_every_test,
         a_crate_without_redis_does_not_pass,
+        own_code::a_step_in_rust_holds_with_a_claim_and_fails_with_its_line_without,
+        own_code::a_step_that_panics_ends_only_its_scenario_and_no_tick_is_unearned,
+        own_code::a_step_that_hangs_ends_only_its_scenario,
+        own_code::a_dry_run_and_the_list_of_steps_know_the_steps_in_rust,
+        own_code::pytest_gets_the_addresses_and_the_login,
+        own_code::neither_a_dropped_fixture_nor_a_killed_test_leaves_anything,
+        #[cfg(feature = "docker")]
+        own_code::in_docker_steps_in_rust_run_and_commands_say_why_not,
         #[cfg(feature = "kind")]
         a_feature_adds_the_tests_of_its_target,
         #[cfg(feature = "kind")]
         a_missing_cluster_tool_is_named_before_any_test_runs,
     ];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    // An image is built for it.
+    let slow = |trial: Trial| if trial.name().contains("in_docker_") { trial.with_ignored_flag(true) } else { trial };
+    libtest_mimic::run(&Arguments::from_args(), trials.into_iter().map(slow).collect()).exit_code()
 }
 
 struct Team(TempDir);

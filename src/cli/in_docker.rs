@@ -6,7 +6,10 @@ use crate::{
     config_file::Config,
     manifest,
     report::{ColorWhen, Style},
-    scenario::selection::{Selection, home},
+    scenario::{
+        selection::{Selection, home},
+        steps::own::rust_steps,
+    },
     targets::{docker, docker::ContainerCommand, image::is_without_registries},
     verdicts::Exit,
 };
@@ -62,7 +65,7 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     container_command.reads.extend(files.iter().cloned());
     container_command.writes.extend(files);
     let is_cargo_test = matches!(&arguments.command, Command::Verify(verify) if verify.is_cargo_test());
-    let run = if is_cargo_test { docker::run_in_new_image } else { docker::run };
+    let run = if is_cargo_test || !rust_steps().is_empty() { docker::run_in_new_image } else { docker::run };
     let code = run(&container_command).map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
 }

@@ -23,6 +23,7 @@ mod limits;
 mod list;
 mod mutate;
 mod output;
+pub(crate) mod own_code;
 #[cfg(test)]
 mod pages;
 mod panics;

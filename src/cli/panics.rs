@@ -1,7 +1,10 @@
 //! Bugs of ours: a panic is caught, written down with its backtrace, and ends with exit code 70.
 
 use super::output::print_error;
-use crate::{base::redact::REDACTED, scenario::steps::Failure};
+use crate::{
+    base::redact::REDACTED,
+    scenario::steps::{Failure, own::panic_of_a_step},
+};
 use std::{
     backtrace::Backtrace,
     env, fs,
@@ -42,6 +45,10 @@ fn report(panic: &PanicHookInfo<'_>) {
     // Cucumber turns a step that does not hold into a panic, which the executor catches.
     if Failure::is_pending() {
         return;
+    }
+    if panic_of_a_step(panic) {
+        // Its message may hold a password, so only the report has it.
+        return print_error(&format!("your code panicked at {}", panic.location().map(ToString::to_string).unwrap_or_default()));
     }
     ANY.store(true, Ordering::Relaxed);
     let words = panic.payload_as_str().unwrap_or("a panic without words");

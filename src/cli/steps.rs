@@ -7,6 +7,7 @@ use crate::{
     scenario::steps::{
         Phrase,
         codegen::PATTERNS,
+        own::rust_steps,
         phrases,
         words::{GRAMMAR, OF_CUCUMBER, Type},
     },
@@ -109,6 +110,18 @@ fn own(arguments: &Arguments) -> Vec<Listed> {
     all
 }
 
+/// The steps that a test program has in Rust.
+fn in_rust() -> impl Iterator<Item = Listed> {
+    rust_steps().iter().map(|step| Listed {
+        keywords: vec![step.keyword_name()],
+        expression: step.expression.clone(),
+        explanation: String::new(),
+        topic: OWN,
+        is_general: true,
+        place: format!("{}:{}", step.location.file(), step.location.line()),
+    })
+}
+
 /// The types of parameters with forms that these steps use, also within other parameters.
 pub(super) fn parameters(steps: &[Listed]) -> Vec<&'static Type> {
     let (mut texts, mut names): (Vec<&str>, _) = (steps.iter().map(|step| step.expression.as_str()).collect(), BTreeSet::new());
@@ -126,7 +139,7 @@ pub(super) fn forms(kind: &Type, quoted: impl Fn(&str) -> String) -> Vec<String>
 
 impl Steps {
     pub(super) fn run(&self, arguments: &Arguments, style: &Style) -> Result<(), Problem> {
-        let found: Vec<Listed> = built_in().into_iter().chain(own(arguments)).filter(|step| self.takes(step)).collect();
+        let found: Vec<Listed> = built_in().into_iter().chain(own(arguments)).chain(in_rust()).filter(|step| self.takes(step)).collect();
         if found.is_empty() {
             let words = self.words.join(" ");
             return Err(Problem::usage(format!("no step contains {words:?}; `redis-conformance steps --all` lists all steps")));

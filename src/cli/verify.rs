@@ -8,6 +8,7 @@ use super::{
     events, keep,
     limits::{self, LimitFlags},
     output::{print, print_error},
+    own_code::serve,
     progress::{shown, waits_sent},
     released_flags::ReleasedFlags,
     report_file::{ReportFile, among},
@@ -65,7 +66,7 @@ pub(super) struct Verify {
     #[command(flatten)]
     released: ReleasedFlags,
 
-    /// What `gate`, `fix` or a test program asks for. Standard output then has the reply.
+    /// What `gate`, `fix`, a test program or a fixture asks for. Standard output then has the reply.
     #[arg(long, hide = true)]
     pub(super) request: Option<Request>,
 
@@ -189,6 +190,9 @@ impl Verify {
 
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<What, Problem> {
+        if matches!(self.request, Some(Request::Serve { .. })) {
+            serve::accept(&self.what)?;
+        }
         let config = arguments.config()?;
         let what = self.what_runs(&config);
         what.selection().check_applications()?;
@@ -228,6 +232,9 @@ impl Verify {
     /// Runs within the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let mut config = arguments.config()?;
+        if let Some(Request::Serve { first_step }) = &self.request {
+            return serve::run(first_step, self.what_runs(&config), &config);
+        }
         (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
         config.uses = self.comparison().uses.unwrap_or(config.uses);
         // A limit that is not met needs its cause.
@@ -442,7 +449,7 @@ impl Verify {
         let send = |message: Message| message.send().context("standard output cannot be written to");
         match &self.request {
             None => print(&text())?,
-            Some(Request::Tests(_)) => send(Message::Report(text()))?,
+            Some(Request::Tests(_) | Request::Serve { .. }) => send(Message::Report(text()))?,
             Some(Request::Compare(_)) => send(Message::Finished { results: session.results(&run.verdict), reason: run.exit().reason })?,
         }
         for report in &self.reports {

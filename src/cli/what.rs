@@ -18,7 +18,7 @@ use clap::Args;
 use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism};
 
 /// The default of `--evidence`.
-const EVIDENCE: &str = ".redis-conformance/evidence";
+pub(super) const EVIDENCE: &str = ".redis-conformance/evidence";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct What {

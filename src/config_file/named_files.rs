@@ -11,7 +11,10 @@ impl Config {
         let (documents, root) = (Document::read_all(&system.features).unwrap_or_default(), self.root());
         let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
         let texts = scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| step.docstring.iter().chain([&step.value]));
-        texts.flat_map(|text| paths_from_root(text)).map(|path| root.join(path)).collect()
+        let commands = texts.clone().filter(|text| text.contains(" is run on this machine"));
+        let words = commands.flat_map(|text| text.split([' ', '"', '\'', '\\', ':'])).filter(|word| !word.starts_with('/'));
+        let of_commands = words.map(|word| root.join(word)).filter(|path| path.is_file());
+        texts.flat_map(|text| paths_from_root(text)).map(|path| root.join(path)).chain(of_commands).collect()
     }
 }
 

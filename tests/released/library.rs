@@ -19,6 +19,33 @@ fn a_test_program_still_has_its_entry_point() {
     let _main: fn(&[&str]) -> ExitCode = redis_conformance::cargo_test;
 }
 
+/// It only has to compile. `tests/team/own_code.rs` and `tests/suite/fixture.rs` pin what these items do.
+#[expect(dead_code, reason = "the types are the test")]
+async fn own_code_still_compiles() -> Result<ExitCode, redis_conformance::Error> {
+    use redis_conformance::{Answer, Deployment, DeploymentBuilder, Error, Scenario, StepFn, Steps};
+
+    fn is_shared<T: Send + Sync + std::fmt::Debug>(value: T) -> T {
+        value
+    }
+    fn is_step<P>(function: impl StepFn<u8, P>) -> impl StepFn<u8, P> {
+        function
+    }
+    async fn plain(_: &mut Scenario<u8>) {}
+    async fn full(scenario: &mut Scenario<u8>, _: String, _: i64, _: f64, _: u8, _: bool, _: char) -> Result<(), Error> {
+        let _: (u8, &Option<String>, &Vec<Vec<String>>) = (scenario.state, &scenario.doc_string, &scenario.table);
+        scenario.deployment.step("When Redis is killed").await
+    }
+
+    let builder: DeploymentBuilder = Deployment::builder("k8s").args(["--with", "a"]).first_step("Given Redis runs").program("a");
+    let shop: Deployment = is_shared(tokio::spawn(builder.start()).await.expect("a task").or(Deployment::start("k8s").await)?);
+    let _: (std::net::SocketAddr, redis::Client, String) = (shop.address("a").await?, shop.redis().await?, shop.redis_url().await?);
+    let (answer, _): (Answer, Vec<Answer>) = (is_shared(shop.answer().await?), shop.answers().await?);
+    let _: (&str, Option<serde_json::Value>, Option<i32>, bool) = (answer.text(), answer.json(), answer.status(), answer.is_success());
+    let _: bool = shop.step(String::new()).await.is_err_and(|error| is_shared(error).is_violation());
+    let steps = Steps::new().given("a", plain).when("b", is_step(full)).then("c", async |_: &mut Scenario<u8>, _: u8| {});
+    Ok(steps.timeout(std::time::Duration::MAX).cargo_test(&[]))
+}
+
 #[tokio::test]
 async fn manifests_are_still_read_with_their_places() {
     let path = shop::files().join("manifests/shop.yaml");

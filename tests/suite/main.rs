@@ -12,6 +12,7 @@ mod compose;
 mod features_bind;
 mod first_run;
 mod fix;
+mod fixture;
 mod gate;
 mod images;
 mod installed;

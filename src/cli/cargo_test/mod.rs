@@ -17,8 +17,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     env,
     ffi::OsString,
+    os::unix::process::CommandExt as _,
     path::Path,
-    process::ExitCode,
+    process::{self, ExitCode},
     sync::mpsc,
     thread,
 };
@@ -46,11 +47,20 @@ use std::{
 ///
 /// `arguments` are those of `redis-conformance verify`, such as `&["deploy", "--require", "pod-deleted"]`.
 ///
+/// With `--cli` as its first argument, the test program is the command-line program: `cargo test --test redis -- --cli verify --dry-run`.
+/// [`Steps`](crate::Steps) adds steps in Rust.
+///
 /// Call it first in `main`, before any thread exists: the test program starts itself again for parts of its work.
 #[must_use]
 pub fn cargo_test(arguments: &[&str]) -> ExitCode {
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM)) {
         return super::main();
+    }
+    if env::args_os().nth(1).is_some_and(|first| first == "--cli") {
+        // The program reads its arguments again in each process that it starts.
+        let error = env::current_exe()
+            .map_or_else(|error| error, |this| process::Command::new(this).arg0(PROGRAM).args(env::args_os().skip(2)).exec());
+        return describe(&anyhow::Error::from(error).context("the test program cannot run itself").into()).into();
     }
     hidden::played()
         .unwrap_or_else(|| run(arguments, &libtest_mimic::Arguments::from_args()).unwrap_or_else(|problem| describe(&problem).into()))

@@ -214,6 +214,7 @@ fn record_scripts(system: &System, trust: &Trust) {
     };
     let mut scripts: Vec<String> =
         steps().filter(|step| step.value.starts_with("the document's ")).filter_map(|step| step.docstring.clone()).collect();
+    scripts.extend(steps().map(|step| step.value.clone()).filter(|text| crate::scenario::steps::own::is_local_command(text)));
     if steps().any(|step| step.value.starts_with("the runbook's ") || step.value == "Redis has a certificate") {
         let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());
         scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));

@@ -62,7 +62,7 @@ async fn converse(mut command: Command, shows_log: bool, mut on_test: impl FnMut
     let mut child = command.spawn().context("this program cannot be started again")?;
     let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
     let (mut ended, mut log) = (Ended::default(), Vec::new());
-    let reply = each_line(stdout, |line| ended.receive(line, &mut on_test));
+    let reply = each_line(stdout, |line| ended.receive(line, shows_log, &mut on_test));
     let progress = each_line(stderr, |line| {
         if shows_log {
             show(&line);
@@ -92,7 +92,7 @@ fn show(line: &str) {
 }
 
 impl Ended {
-    fn receive(&mut self, line: String, on_test: &mut impl FnMut(String, TestOutcome)) -> anyhow::Result<()> {
+    fn receive(&mut self, line: String, shows_log: bool, on_test: &mut impl FnMut(String, TestOutcome)) -> anyhow::Result<()> {
         match decode(&line) {
             Ok(Message::Waiting(text)) => show(&text),
             Ok(Message::Test { name, outcome }) => on_test(name, outcome),
@@ -100,8 +100,14 @@ impl Ended {
             Ok(Message::Finished { results, reason }) => self.results = Some((results, reason)),
             // Later errors follow from the first.
             Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
-            // `--report json=/dev/stdout` writes here too.
-            Err(DecodeError::Foreign) => self.log.push(line),
+            Ok(Message::Accepted | Message::Reply(_)) => anyhow::bail!("verify takes its caller for a fixture"),
+            // Steps in Rust and `--report json=/dev/stdout` write here too.
+            Err(DecodeError::Foreign) => {
+                if shows_log {
+                    show(&line);
+                }
+                self.log.push(line);
+            }
             Err(error) => anyhow::bail!("the reply of verify cannot be read: {error}"),
         }
         Ok(())

@@ -1,17 +1,22 @@
-//! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`, `fix` and test programs.
+//! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`, `fix`, test programs and fixtures.
 //!
 //! The request is one argument, so it follows the command into the node and into a container. The reply is one line of JSON on standard
-//! output for each [`Message`]. Both carry the version of the program that wrote them.
+//! output for each [`Message`]. Both carry the version of the program that wrote them. A fixture then writes one line to standard input
+//! for each [`Ask`].
 
 mod child;
+mod conversation;
 mod reply;
 mod request;
+mod served;
 
 pub(crate) use child::{Call, Ended, PROGRAM};
+pub(crate) use conversation::{Answered, Ask, Hidden, Question, Refusal, Replied, Reply, answer};
 pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
 pub(crate) use request::{Comparison, Request, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
+pub(crate) use served::Served;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -38,6 +43,8 @@ fn encode(body: &impl Serialize) -> serde_json::Result<String> {
 }
 
 fn decode<T: DeserializeOwned>(line: &str) -> Result<T, DecodeError> {
+    // A step in Rust may have printed the start of a line.
+    let line = &line[line.find(r#"{"redis-conformance":"#).unwrap_or(0)..];
     let Ok(Envelope { version, body }) = serde_json::from_str::<Envelope<Value>>(line) else { return Err(DecodeError::Foreign) };
     if version != VERSION {
         return Err(DecodeError::OtherVersion(version));

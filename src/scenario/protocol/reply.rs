@@ -1,6 +1,6 @@
 //! What a run tells its caller.
 
-use super::encode;
+use super::{conversation::Replied, encode};
 use crate::verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Write as _};
@@ -15,6 +15,10 @@ pub(crate) enum Message {
     Report(String),
     /// What a comparison came to, and why the run has its exit code.
     Finished { results: Results, reason: String },
+    /// The request of a fixture is understood.
+    Accepted,
+    /// To a fixture: first how its start went, then one for each of its asks.
+    Reply(Replied),
     /// The command failed, with all causes. It may follow the results, if cleaning up failed.
     Failed(String),
 }

@@ -14,6 +14,8 @@ pub(crate) enum Request {
     Compare(Comparison),
     /// Test all that the config file names. The reply has the outcome of each test as it comes.
     Tests(TestFilter),
+    /// Start one deployment with this step, and do what standard input asks until it ends.
+    Serve { first_step: String },
 }
 
 /// The tests that run, by their names.

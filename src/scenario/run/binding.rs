@@ -10,7 +10,7 @@ use crate::{
     },
     scenario::{
         case::Case,
-        steps::{World, inspect, nearest},
+        steps::{World, inspect, nearest, own::mistakes},
     },
     verdicts::Outcome,
 };
@@ -56,14 +56,15 @@ pub(super) fn described(lines: &[Line], problem: &str) -> String {
     first.into_iter().chain(lines.map(|line| format!("  used at {line}"))).collect::<Vec<_>>().join("\n")
 }
 
-/// An error for each definition of a system whose name, or one of whose uses, is also a built-in step of any keyword.
+/// An error for each definition of a system whose name, or one of whose uses, is also a built-in step of any keyword, and
+/// for each step in Rust that cannot run.
 ///
 /// # Errors
 /// The features cannot be read again.
 pub(crate) fn hiding_definitions(system: &System) -> Result<Vec<SpecError>, SpecError> {
     let own = definitions::of(&system.documents)?;
     if own.is_empty() {
-        return Ok(Vec::new());
+        return Ok(mistakes(system));
     }
     let mut uses: Vec<Line> = own.iter().map(|definition| Line::of(&definition.sample(), &definition.place.file)).collect();
     for scenario in system.documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios) {
@@ -80,5 +81,5 @@ pub(crate) fn hiding_definitions(system: &System) -> Result<Vec<SpecError>, Spec
         let problem = format!("the step `{}` hides the built-in step `{text}`{at}; rename it", definition.name);
         Some(SpecError::Form { place: definition.place.clone(), problem })
     };
-    Ok(own.iter().filter_map(error).collect())
+    Ok(own.iter().filter_map(error).chain(mistakes(system)).collect())
 }

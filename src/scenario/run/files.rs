@@ -23,12 +23,12 @@ pub(super) async fn judge(case: &Case, steps: &Collection<World>, world: &mut Wo
     if !world.has_only_files() || case.mutant.is_some() {
         return ended;
     }
-    let (mut begun, failed_start) = (begun.clone(), world.step);
+    let (mut begun, failed_start) = (begun.clone(), world.written_step());
     world.read_only_files(true);
     let violation = first_violation(case, steps, world, &mut begun).await;
     world.read_only_files(false);
     let Some((text, violation)) = violation else {
-        world.step = failed_start;
+        world.go_to(failed_start);
         return ended;
     };
     // This may be the only scenario that saw the start fail.
@@ -50,11 +50,12 @@ async fn first_violation(
     begun: &mut Vec<StepResult>,
 ) -> Option<(String, Failure)> {
     // Any other step may change what the checks after it are about.
-    for (index, step) in case.scenario.steps.iter().enumerate().skip(world.step + 1).take_while(|(_, step)| role(step) == StepType::Then) {
+    let later = case.scenario.steps.iter().enumerate().skip(world.written_step() + 1);
+    for (index, step) in later.take_while(|(_, step)| role(step) == StepType::Then) {
         let (function, _, location, context) = steps.find(step).ok().flatten()?;
         let (text, fix) = (case.scenario.written(step), location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default());
         record(begun, &case.scenario, index, Duration::ZERO);
-        world.step = index;
+        world.go_to(index);
         if AssertUnwindSafe(function(world, context)).catch_unwind().await.is_ok() {
             continue;
         }

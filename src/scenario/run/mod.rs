@@ -174,7 +174,7 @@ impl Runner {
         let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
         let ended = within_scenario(self.steps(index, case, steps, &mut world)).await;
         let (mut outcome, begun, mut failure) = within_scenario(files::judge(case, steps, &mut world, ended)).await;
-        let last_step = (!begun.is_empty()).then_some(world.step);
+        let last_step = (!begun.is_empty()).then_some(world.written_step());
         let failed_step = last_step.filter(|_| failure.is_some()).map(|index| &case.scenario.steps[index]);
         let mut tick = Tick::default();
         if outcome == Outcome::Passed {
@@ -298,7 +298,7 @@ impl Runner {
             if let [_, .., inner] = &scenario.lines(step)[..] {
                 world.evidence().timeline("inner-step", serde_json::json!({ "text": inner.step() }));
             }
-            world.step = number;
+            world.go_to(number);
             let (start, clients) = (Instant::now(), world.clients());
             let ended = tokio::select! {
                 ended = AssertUnwindSafe(watched(self.waits_of(index), function(world, context))).catch_unwind() => ended,

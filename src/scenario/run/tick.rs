@@ -35,6 +35,7 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     }
 
     // Did the premise occur?
+    world.premise_of_own_code();
     if let Some(premise) = world.grounds.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }

@@ -123,6 +123,14 @@ impl Failure {
         self
     }
 
+    /// The same failure, whose text begins with the step or the line in which it happened.
+    pub(super) fn within(mut self, step: &str) -> Self {
+        let (Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) | Why::Unsupported(Unsupported { reason: text, .. })) =
+            &mut self.why;
+        text.insert_str(0, &format!("{step}: "));
+        self
+    }
+
     /// Where in the manifests the fields stand that it speaks of.
     #[must_use]
     pub fn places(&self) -> &[Place] {

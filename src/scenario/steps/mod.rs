@@ -11,6 +11,7 @@ mod failure;
 mod faults;
 pub(crate) mod manifests;
 mod monitoring;
+pub(crate) mod own;
 pub(crate) mod phrase;
 mod recommendations;
 pub(crate) mod redis;

@@ -16,6 +16,7 @@ mod link;
 mod mcp;
 mod observation;
 mod outage;
+mod relay;
 mod slot;
 mod streams;
 mod strings;

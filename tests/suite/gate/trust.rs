@@ -78,6 +78,27 @@ fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i3
     assert_eq!(outside.trace(), trace.map(|line| line.repeat(runs)));
 }
 
+#[rstest]
+#[case::of_the_base_runs("sh job.sh", "base", 0, "base\nbase\n")]
+#[case::that_the_change_alters_does_not_run("sh ./job.sh", "base", 4, "base\n")]
+#[case::whose_script_the_change_alters_does_not_run("sh job.sh", "change", 4, "base\n")]
+fn a_command_on_this_machine(#[case] changed: &str, #[case] word: &str, #[case] exit: i32, #[case] trace: &str) {
+    let outside = Outside::new();
+    let script = |word: &str| outside.fill(&format!("echo {word} >>OUTSIDE/trace; redis-cli -p $REDIS_PORT PING"));
+    let feature = |command: &str| {
+        let steps = format!("Given Redis runs\nWhen the command \"{command}\" is run on this machine\nThen the answer is \"PONG\"");
+        format!("Feature: Jobs\n@JOB-1\nRule: It runs\nScenario: a command\n{steps}\n")
+    };
+    let config = "systems:\n  jobs: {features: jobs.feature, manifests: a}\n";
+    let before =
+        [("redis-conformance.yaml", config), ("jobs.feature", &feature("sh job.sh")), ("job.sh", &script("base")), ("a/r.yaml", CLAIM)];
+    let after =
+        [("jobs.feature", &*feature(changed)), ("job.sh", &script(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'"))];
+    let output = with_a_variable(&before, &after, &["--base", "main", "jobs"]);
+    expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
+    assert_eq!(outside.trace().as_deref(), Some(trace));
+}
+
 const COMPOSE: &str = "services:\n  redis:\n    image: redis:7\n";
 
 #[rstest]

@@ -3,7 +3,7 @@
 use super::phrases;
 use crate::{
     plan::{built_in::BuiltIns, spec::definitions::Definition},
-    scenario::steps::words::GRAMMAR,
+    scenario::steps::{own::rust_steps, words::GRAMMAR},
 };
 use cucumber::gherkin::Step;
 
@@ -47,6 +47,7 @@ pub(crate) fn nearest(step: &Step, built_ins: BuiltIns, own: &[Definition]) -> S
     let (written, keyword) = (shape(&step.value), format!("{:?}", step.ty));
     let built_in = phrases(built_ins).into_iter().map(|phrase| (phrase.keyword, spelled_like(&written, &phrase.expression)));
     let own = own.iter().map(|definition| (keyword.as_str(), definition.expression.clone()));
+    let own = own.chain(rust_steps().iter().map(|step| (step.keyword_name(), step.expression.clone())));
     let mut candidates: Vec<_> =
         own.chain(built_in).map(|(keyword, text)| (strsim::sorensen_dice(&written, &example(&text)), keyword, text)).collect();
     candidates.sort_by(|one, other| other.0.total_cmp(&one.0));

@@ -10,20 +10,23 @@ mod send;
 
 use crate::{
     manifest::{ObjectKey, Place},
-    scenario::steps::{
-        Failure, Step, World,
-        application::workloads,
-        data::Data,
-        stage::{
-            admission::admit_clients,
-            jobs, names,
-            services::{services, targets},
+    scenario::{
+        protocol::{Answered, Hidden},
+        steps::{
+            Failure, Step, World,
+            application::workloads,
+            data::Data,
+            stage::{
+                admission::admit_clients,
+                jobs, names,
+                services::{services, targets},
+            },
+            words::{Addressee, Check, Comparison, Login, Repetition, Subject, Wait, unescaped},
         },
-        words::{Addressee, Check, Comparison, Login, Repetition, Subject, Wait, unescaped},
     },
     survival::traffic::{Client, HttpRequest, McpEndpoint},
 };
-use answer::{Answer, Kind, Origin};
+use answer::{Answer, Kind, Origin, Status};
 use cucumber::{gherkin, given, when};
 use send::{Action, Call, Leg, Request};
 use serde_json::{Value, json};
@@ -113,6 +116,17 @@ async fn a_command_is_run(world: &mut World, command: String, to: Addressee, rep
     exchange(world, Action::Shell { script: unescaped(&command), to }, repetition).await
 }
 
+/// Runs a command with bash in the repository's root. `REDIS_URL` leads to the master, and the output is the answer.
+#[given(expr = "the command {string} is run on this machine{repetition}")]
+#[when(expr = "the command {string} is run on this machine{repetition}")]
+async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command: String, repetition: Repetition) -> Step {
+    world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
+    let script = unescaped(&command);
+    let origin = Origin { title: format!("`{script}`"), place: None, kind: Kind::Other };
+    let call = Call::Local(Box::new(Box::pin(world.local_command(&script)).await?));
+    exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
+}
+
 /// Runs a new copy of it now, or a Compose service that ends. Its log is the answer, and its exit code the status.
 #[given(expr = "the Job {string} is run{repetition}")]
 #[when(expr = "the Job {string} is run{repetition}")]
@@ -130,6 +144,8 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
     let next = next.filter(|check| matches!(check.subject, Subject::Answers(_)));
     let patience = patience(world, next.as_ref());
     let request = Request { action, repetition };
+    // If this one fails, the team's code must not get the answers to an earlier one.
+    world.state.get_mut::<Requests>().last = None;
     let exchange = Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step };
     exchange.record(world);
     // A write that failed unchecked would look like lost data later.
@@ -195,6 +211,36 @@ fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
     .collect()
 }
 
+impl World {
+    /// A client pod in this namespace, which policies let through. Its agent is not the one that polls Redis.
+    pub(super) async fn client_in(&mut self, namespace: &str) -> Step<Arc<Client>> {
+        let target = self.stage.target().await?;
+        admit_clients(target.as_ref(), namespace).await?;
+        let client = Data::client_or_new(self.state.get_mut::<Requests>().clients.remove(namespace), target, namespace).await?;
+        self.state.get_mut::<Requests>().clients.insert(namespace.to_owned(), Arc::clone(&client));
+        Ok(client)
+    }
+
+    /// The answers to the last request, for the team's own code.
+    pub(super) fn last_answers(&self) -> Step<Vec<Answered>> {
+        let last = self.state.get::<Requests>().last.as_ref().filter(|last| !last.answers.is_empty());
+        let last = last.ok_or_else(|| Failure::broken("there is no answer: send a request first"))?;
+        let redactor = self.evidence().redactor();
+        let answered = |answer: &Answer| Answered {
+            text: Hidden(answer.text.clone()),
+            json: Hidden(answer.json.clone()),
+            status: match answer.status {
+                Status::Http(status) => Some(status.into()),
+                Status::Exit(code) => Some(code),
+                Status::Result | Status::Error | Status::NoAnswer | Status::NotSent => None,
+            },
+            is_success: answer.status.is_success(),
+            shown: redactor.text(&answer.describe(redactor)),
+        };
+        Ok(last.answers.iter().map(answered).collect())
+    }
+}
+
 /// The way to a path of a Service.
 struct Behind {
     client: Arc<Client>,
@@ -225,10 +271,7 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
     for workload in &behind {
         workloads::start(world, workload).await?;
     }
-    let target = world.stage.target().await?;
-    admit_clients(target.as_ref(), &key.namespace).await?;
-    let client = Data::client_or_new(world.state.get_mut::<Requests>().clients.remove(&key.namespace), target, &key.namespace).await?;
-    world.state.get_mut::<Requests>().clients.insert(key.namespace, Arc::clone(&client));
+    let client = world.client_in(&key.namespace).await?;
     let (workloads, place) = (behind.iter().map(|workload| workload.object.key()).collect(), first.object.place.clone());
     Ok(Behind { client, url: format!("http://{}:{port}{path}", key.name), workloads, place })
 }

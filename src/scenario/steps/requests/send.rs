@@ -11,6 +11,7 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         application::workloads,
+        own::LocalCommand,
         stage::{jobs::Job, live::container_in, names},
         words::{Addressee, Login, MOST_REQUESTS, NO_SUCH_KEY, Reading, Repetition},
     },
@@ -103,6 +104,7 @@ pub(super) enum Call {
         arguments: Value,
     },
     Shell(ContainerRef, String),
+    Local(Box<LocalCommand>),
     Job(Box<Job>),
     Redis(Box<Command>),
     /// Says who is not running.
@@ -168,7 +170,7 @@ impl Request {
             Repetition::EachKey(_) if matches!(self.action, Action::Redis { .. }) => (1, 1),
             Repetition::EachKey(_) => return Err(Failure::broken("only a Redis command can be sent for each key")),
         };
-        if rounds * at_once > MOST_PROCESSES && legs.iter().any(|leg| matches!(leg.call, Call::Shell(..) | Call::Job(_))) {
+        if rounds * at_once > MOST_PROCESSES && legs.iter().any(|leg| matches!(leg.call, Call::Shell(..) | Call::Local(_) | Call::Job(_))) {
             return Err(Failure::broken(format!("a command or a Job can run at most {MOST_PROCESSES} times in one step")));
         }
         let (began, mut answers) = (Instant::now(), Vec::<Answer>::new());
@@ -291,7 +293,7 @@ impl Leg {
         match &mut self.call {
             Call::Http(_, request) => request.limits.connect_ms = QUICK_CONNECT_MS,
             Call::Redis(command) => command.limits.connect_ms = QUICK_CONNECT_MS,
-            Call::Tool { .. } | Call::Shell(..) | Call::Job(_) | Call::Missing(_) => {}
+            Call::Tool { .. } | Call::Shell(..) | Call::Local(_) | Call::Job(_) | Call::Missing(_) => {}
         }
     }
 
@@ -335,6 +337,10 @@ impl Leg {
                     126 | 127 => return Err(Failure::broken(format!("{} cannot be run: {}", origin.title, lossy(&output.stderr).trim()))),
                     code => origin.answer(Status::Exit(code), &lossy(&[output.stdout, output.stderr].concat())),
                 }
+            }
+            Call::Local(command) => {
+                let (code, output) = Box::pin(command.run()).await?;
+                origin.answer(Status::Exit(code), &output)
             }
             Call::Job(job) => {
                 let (code, log) = Box::pin(job.run(target)).await?;

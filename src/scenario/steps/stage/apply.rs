@@ -121,7 +121,8 @@ impl Stage {
     /// Whether a step names a workload or sends to a Service. That application may need any other, so all start with Redis.
     fn names_an_application(&self) -> bool {
         let words = ["the workload ", " is sent to the Service ", " is called at "];
-        !self.case.is_built_in() && self.case.scenario.steps.iter().any(|step| words.iter().any(|words| step.value.contains(words)))
+        let names_one = self.case.scenario.steps.iter().any(|step| words.iter().any(|words| step.value.contains(words)));
+        !self.case.is_built_in() && (names_one || self.has_own_code())
     }
 
     /// Whether the objects or the cluster hold something of no namespace.

@@ -2,6 +2,10 @@
 
 use super::World;
 use crate::{manifest::ObjectKey, scenario::steps::Step, survival::run::peers, verdicts::Qualifier};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 /// What must have happened for a check to prove anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +18,8 @@ pub(crate) enum Premise {
     Change,
     /// There was at least one of these to check, such as `acknowledged write`.
     AtLeastOne(&'static str),
+    /// The team's own code used the deployment, and not some other Redis.
+    Reached,
 }
 
 impl Premise {
@@ -26,6 +32,9 @@ impl Premise {
             Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
             Self::Change => "nothing happened to Redis before the check; add a step such as: When Redis is killed".into(),
             Self::AtLeastOne(what) => format!("there was no {what} to check"),
+            Self::Reached => {
+                "your own code never reached the deployment; connect to REDIS_URL in a command, or to deployment.redis() in Rust".into()
+            }
         }
     }
 }
@@ -43,9 +52,22 @@ pub(crate) struct Grounds {
     pub(in crate::scenario::steps) block_flushes: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
+    /// Whether the team's own code has opened a connection, run a step or read an answer; `None` if the scenario has run none.
+    pub(in crate::scenario::steps) reached: Option<Arc<AtomicBool>>,
+}
+
+impl Grounds {
+    pub(in crate::scenario::steps) fn reach(&mut self) {
+        self.reached.get_or_insert_default().store(true, Ordering::Relaxed);
+    }
 }
 
 impl World {
+    /// States what the team's own code rests on, once all of it has run.
+    pub(crate) fn premise_of_own_code(&mut self) {
+        self.premise(Premise::Reached, self.grounds.reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed)));
+    }
+
     /// States what a check rests on. If that did not occur, the scenario goes on and may still fail, but it cannot pass.
     pub(crate) fn premise(&mut self, premise: Premise, occurred: bool) {
         if occurred {

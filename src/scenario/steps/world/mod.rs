@@ -16,6 +16,7 @@ use crate::{
             data::Data,
             failure::{Failure, Step},
             faults::Timeline,
+            own::with_rust_steps,
             recommendations::Recommendations,
             stage::Stage,
             survival::Engine,
@@ -43,6 +44,8 @@ pub struct World {
     pub(super) recommendations: Recommendations,
     /// The index of the step that runs.
     pub(crate) step: usize,
+    /// How many steps up to that one the team's code has added to the scenario.
+    pub(super) inserted: usize,
     pub(crate) grounds: grounds::Grounds,
     pub(crate) state: state::State,
 }
@@ -65,12 +68,13 @@ impl World {
             applications: Applications::default(),
             recommendations: Recommendations::default(),
             step: 0,
+            inserted: 0,
             grounds: grounds::Grounds::default(),
             state: state::State::default(),
         }
     }
 
-    /// The function of each built-in step, also of those that are written in Gherkin.
+    /// The function of each built-in step, also of those that are written in Gherkin, and of this program's steps in Rust.
     #[must_use]
     pub fn collection() -> Collection<Self> {
         let mut all = <Self as cucumber::World>::collection();
@@ -83,7 +87,17 @@ impl World {
                 _ => all.then(location, pattern, run_definition),
             };
         }
-        all
+        with_rust_steps(all)
+    }
+
+    /// Goes on to the step that has this index in the feature's scenario.
+    pub(crate) fn go_to(&mut self, index: usize) {
+        self.step = index + self.inserted;
+    }
+
+    /// The index of the present step in the feature's scenario.
+    pub(crate) fn written_step(&self) -> usize {
+        self.step - self.inserted
     }
 
     /// Cucumber's own runner makes worlds out of nothing; ours never asks for that.
@@ -136,6 +150,7 @@ impl World {
 
     /// Ends what the scenario itself does, and gathers what the target knows.
     pub async fn gather(&mut self) {
+        self.end_own_code().await;
         if let Some(run) = self.engine.stop(self.stage.evidence()).await {
             self.record_outages(&run);
         }

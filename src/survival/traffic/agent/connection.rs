@@ -134,6 +134,10 @@ impl Connection {
         Ok(())
     }
 
+    pub(super) fn into_stream(self) -> Stream {
+        self.stream
+    }
+
     /// Whether the other side has closed the connection, or spoken unasked, since the last exchange.
     pub(super) fn is_stale(&mut self) -> bool {
         !self.received.is_empty() || !self.stream.is_quiet()

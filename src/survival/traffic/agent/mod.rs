@@ -11,6 +11,7 @@ mod observe;
 mod output;
 mod pipeline;
 mod read_back;
+mod relay;
 mod resp;
 mod stream;
 mod tls;
@@ -25,6 +26,7 @@ use discovery::connect;
 use futures::future::join_all;
 pub use observe::NOBODYS;
 use output::{OutputClosed, Sink};
+use relay::Relays;
 use std::{
     collections::HashMap,
     io::BufRead,
@@ -90,7 +92,7 @@ fn requests() -> mpsc::Receiver<Result<Request, String>> {
 
 async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Sink) {
     let clock = Clock::start();
-    let mut tasks = JoinSet::new();
+    let (mut tasks, relays) = (JoinSet::new(), Relays::default());
     let mut stops: HashMap<u64, watch::Sender<bool>> = HashMap::new();
     let hello = What::Hello { protocol: PROTOCOL, wall_unix_ns: clock.wall_unix_ns };
     if output.say(hello).await.is_err() {
@@ -116,13 +118,13 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
                 {
                     stop.send_replace(true);
                 }
-                if matches!(op, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. }) {
+                if matches!(op, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. }) {
                     stops.insert(id, stop);
                 }
-                let sink = output.of(id);
+                let (sink, relays) = (output.of(id), relays.clone());
                 tasks.spawn(async move {
                     // The only error is that nobody listens any more; then the whole agent ends.
-                    let _ = answer(op, &sink, clock, stopped).await;
+                    let _ = answer(Request { id, op }, &sink, clock, stopped, &relays).await;
                 });
             }
         }
@@ -130,8 +132,8 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
     tasks.shutdown().await;
 }
 
-async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
-    match op {
+async fn answer(request: Request, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>, relays: &Relays) -> Result<(), OutputClosed> {
+    match request.op {
         Op::Commands { address, commands, limits } => {
             for reply in replies(&address, &commands, limits).await {
                 sink.say(What::Reply(reply)).await?;
@@ -150,6 +152,12 @@ async fn answer(op: Op, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool
         Op::Hold { address, bytes, limits } => hold::run(&address, bytes, limits, sink, stopped).await?,
         Op::Observe { servers, every_ms, limits } => observe::run(servers, every_ms, limits, sink, clock, stopped).await?,
         Op::Http(call) => sink.say(http::call(call).await).await?,
+        Op::Relay { address, limits } => relays.run(request.id, address, limits, sink, stopped).await?,
+        Op::Send { relay, bytes } => {
+            if let Err(reason) = relays.send(relay, &bytes.0).await {
+                sink.say(What::Failed { reason }).await?;
+            }
+        }
     }
     sink.say(What::Done).await
 }

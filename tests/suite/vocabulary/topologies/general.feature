@@ -69,6 +69,15 @@ Feature: Each general step on each topology
       Then each answer has status 3
       And each answer is 5
 
+    @shared
+    Scenario: a command on this machine reaches the master
+      cluster: redirects clients to pods
+
+      Given Redis runs
+      And the command "kubectl get pods -A" is run on this machine
+      When the command "REDISCLI_AUTH=$REDIS_PASSWORD redis-cli -p $REDIS_PORT ROLE" is run on this machine
+      Then the answer contains "master"
+
     Scenario: the manifests are read
       Given the manifests
       Then the field "/spec/replicas" of the object "Deployment/notes" is at least 1

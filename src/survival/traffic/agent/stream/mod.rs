@@ -50,6 +50,10 @@ impl Stream {
         Ok(Self { both, left, refused: false })
     }
 
+    pub(super) fn into_inner(self) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
+        self.both
+    }
+
     /// How many bytes have left so far, those of TLS itself among them.
     pub(super) fn left(&self) -> u64 {
         self.left.load(Ordering::Relaxed)

@@ -7,11 +7,11 @@ mod write;
 
 pub use reply::{Answer, Bytes, Content, Value};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The version of these messages; agent and driver must agree.
-pub(crate) const PROTOCOL: u32 = 5;
+pub(crate) const PROTOCOL: u32 = 6;
 
 /// One line to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) enum Op {
     Fill(Fill),
     /// Writes until stopped or counted out: `connected` and `written` as they happen, `done`.
     Write(WritePlan),
-    /// Ends a `write`, a `hold` or an `observe`: `done`, and the ended request's own `done` once it has said everything.
+    /// Ends a `write`, a `hold`, an `observe` or a `relay`: `done`, and the ended request's own `done` once it has said everything.
     Stop { of: u64 },
     /// What Redis has now: a `found` for each key, `done`.
     ReadBack { address: Address, databases: Vec<Wanted>, limits: Limits },
@@ -46,6 +46,10 @@ pub(crate) enum Op {
     Observe { servers: Vec<Server>, every_ms: u64, limits: Limits },
     /// One HTTP/1.1 request: `http`, `done`.
     Http(HttpCall),
+    /// Opens a connection for the driver's own bytes: `relaying`, a `received` for all that comes, `done` once it is closed or stopped.
+    Relay { address: Address, limits: Limits },
+    /// Sends bytes on the connection of that request, or closes this direction if there are none: `done`.
+    Send { relay: u64, bytes: Bytes },
 }
 
 /// One line from the agent.
@@ -80,6 +84,10 @@ pub(crate) enum What {
     Published { server: usize, channel: String, message: String, at_ns: u64 },
     /// An HTTP answer.
     Http { status: u16, headers: Vec<(String, String)>, body: Bytes },
+    /// The connection of a relay is open.
+    Relaying { peer: SocketAddr },
+    /// Its server has sent this.
+    Received { bytes: Bytes },
     /// The request could not be carried out; `done` follows.
     Failed { reason: String },
     /// Nothing more will come for this id.

@@ -1,0 +1,204 @@
+//! The handle on a running deployment.
+
+use crate::scenario::protocol::{Answered, Ask, Question, Refusal, Replied, Reply, Served};
+use std::{fmt, net::SocketAddr};
+use tokio::sync::{mpsc::UnboundedSender, oneshot};
+
+/// A running deployment of your manifests.
+///
+/// A plain test gets one from [`Deployment::start`], and a [step in Rust](crate::Steps) from its [`Scenario`](crate::Scenario).
+/// Calls are served one after the other. Connections keep working meanwhile.
+///
+/// ```no_run
+/// use redis::AsyncTypedCommands as _;
+/// use redis_conformance::Deployment;
+/// use rstest::{fixture, rstest};
+///
+/// #[fixture]
+/// async fn shop() -> Deployment {
+///     Deployment::start("k8s").await.expect("Redis runs")
+/// }
+///
+/// # async fn compiled(shop: Deployment) -> anyhow::Result<()> {
+/// # /*
+/// #[rstest]
+/// #[tokio::test]
+/// async fn baskets_survive(#[future(awt)] shop: Deployment) -> anyhow::Result<()> {
+/// # */
+///     let redis = shop.redis().await?;
+///     redis.get_multiplexed_async_connection().await?.sadd("basket:alice", "tea").await?;
+///     shop.step("When Redis is deleted").await?;
+///     shop.step("Then Redis recovers within 30 seconds").await?;
+///     assert!(redis.get_multiplexed_async_connection().await?.sismember("basket:alice", "tea").await?);
+///     Ok(())
+/// }
+/// ```
+pub struct Deployment {
+    pub(super) asks: UnboundedSender<Question>,
+    /// The program of a fixture. It is dropped after `asks`.
+    pub(super) served: Option<Served>,
+}
+
+impl fmt::Debug for Deployment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Deployment").field("is_fixture", &self.served.is_some()).finish_non_exhaustive()
+    }
+}
+
+impl Deployment {
+    /// Runs a step with its keyword, such as `When Redis is killed`. `redis-conformance steps` lists them.
+    ///
+    /// The text may have several steps, each on its own line, and doc strings and tables. A request that is meant to fail needs its check
+    /// in the same call.
+    ///
+    /// ```no_run
+    /// # async fn test(shop: redis_conformance::Deployment) -> Result<(), redis_conformance::Error> {
+    /// shop.step(r#"When "PING" is sent to the master without a password
+    ///              Then the answer is an error"#).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The step is violated, is unknown, cannot run on this target, or checks something that did not happen.
+    pub async fn step(&self, text: impl Into<String>) -> Result<(), Error> {
+        let Reply::Done(left_out) = self.ask(Ask::Steps(text.into())).await? else { return Err(Error::out_of_turn()) };
+        left_out.iter().for_each(|reason| eprintln!("holds in part: {reason}"));
+        Ok(())
+    }
+
+    /// The last answer to the last request.
+    ///
+    /// ```no_run
+    /// # async fn test(shop: redis_conformance::Deployment) -> Result<(), redis_conformance::Error> {
+    /// shop.step(r#"When "INCR visits" is sent to the master 3 times"#).await?;
+    /// assert_eq!(shop.answer().await?.text(), "3");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// No step has sent a request.
+    pub async fn answer(&self) -> Result<Answer, Error> {
+        self.answers().await?.pop().ok_or_else(Error::out_of_turn)
+    }
+
+    /// All answers to the last request: one for each addressee and repetition, and at least one.
+    ///
+    /// # Errors
+    /// No step has sent a request.
+    pub async fn answers(&self) -> Result<Vec<Answer>, Error> {
+        let Reply::Answers(answers) = self.ask(Ask::Answers).await? else { return Err(Error::out_of_turn()) };
+        Ok(answers.into_iter().map(Answer).collect())
+    }
+
+    /// An address on loopback that leads to a Service: `shop`, or with its namespace and port `store/shop:http`.
+    ///
+    /// The bytes pass unchanged, through a pod in the Service's namespace. A connection that the Service does not take is closed.
+    ///
+    /// # Errors
+    /// The manifests have no such Service, or it has several ports and none is named.
+    pub async fn address(&self, service: &str) -> Result<SocketAddr, Error> {
+        let Reply::Address(address) = self.ask(Ask::Service(service.to_owned())).await? else { return Err(Error::out_of_turn()) };
+        Ok(address)
+    }
+
+    /// A client of the crate `redis` that logs in, and whose every new connection goes to the current master.
+    ///
+    /// A failover closes the connections to the former master. The client needs no TLS: the relay speaks it if Redis does.
+    ///
+    /// # Errors
+    /// Redis does not run, or it is a Redis Cluster.
+    pub async fn redis(&self) -> Result<redis::Client, Error> {
+        redis::Client::open(self.redis_url().await?).map_err(|error| Error(Refusal::no_verdict(format!("no client can be made: {error}"))))
+    }
+
+    /// The URL behind [`Self::redis`], for any other client. It holds the password.
+    ///
+    /// # Errors
+    /// Redis does not run, or it is a Redis Cluster.
+    pub async fn redis_url(&self) -> Result<String, Error> {
+        let Reply::Url(url) = self.ask(Ask::Master).await? else { return Err(Error::out_of_turn()) };
+        Ok(url.0)
+    }
+
+    async fn ask(&self, ask: Ask) -> Result<Reply, Error> {
+        self.pass_on(ask).await.map_err(Error)
+    }
+
+    pub(super) async fn pass_on(&self, ask: Ask) -> Replied {
+        let (asker, reply) = oneshot::channel();
+        self.asks.send((ask, asker)).map_err(|_| ended())?;
+        reply.await.map_err(|_| ended())?
+    }
+}
+
+pub(super) fn ended() -> Refusal {
+    Refusal::no_verdict("the deployment has ended")
+}
+
+/// What came back for a request. `Debug` shows it without passwords.
+#[derive(Clone)]
+pub struct Answer(Answered);
+
+impl Answer {
+    /// The reply of Redis, the body of an HTTP response, or the output of a command. A list has spaces between its items.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.0.text.0
+    }
+
+    /// The reply of Redis with its lists and numbers, or any other text that is JSON.
+    #[must_use]
+    pub fn json(&self) -> Option<serde_json::Value> {
+        self.0.json.0.clone().or_else(|| serde_json::from_str(self.text()).ok())
+    }
+
+    /// The status of an HTTP response, or the exit code of a command or Job.
+    #[must_use]
+    pub fn status(&self) -> Option<i32> {
+        self.0.status
+    }
+
+    /// Whether an answer came and is no error: a reply, a status from 200 to 299, or the exit code 0.
+    #[must_use]
+    pub fn is_success(&self) -> bool {
+        self.0.is_success
+    }
+}
+
+impl fmt::Debug for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Answer").field(&self.0.shown).finish()
+    }
+}
+
+/// Why a deployment did not start or a call failed, with the cause and the manifest's line where they are known. It holds no password.
+#[derive(Clone)]
+pub struct Error(pub(super) Refusal);
+
+impl Error {
+    /// Whether the manifests are at fault. Any other error says nothing about them.
+    #[must_use]
+    pub fn is_violation(&self) -> bool {
+        self.0.is_violation
+    }
+
+    fn out_of_turn() -> Self {
+        Self(Refusal::no_verdict("the reply does not fit the call; this is a bug in redis-conformance"))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.text)
+    }
+}
+
+/// The same as `Display`, because `unwrap` and a failed test show this one.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl std::error::Error for Error {}

@@ -1,0 +1,10 @@
+//! What a team's own Rust code uses: one handle on a running deployment, steps in Rust, and a fixture for plain tests.
+
+mod deployment;
+mod fixture;
+pub(super) mod serve;
+mod steps;
+
+pub use deployment::{Answer, Deployment, Error};
+pub use fixture::DeploymentBuilder;
+pub use steps::{Scenario, StepFn, Steps};

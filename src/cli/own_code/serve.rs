@@ -1,0 +1,114 @@
+//! The program's side of a fixture: one scenario, whose last step is a step in Rust that does what standard input asks.
+
+use super::steps::{Scenario, Steps};
+use crate::{
+    cli::{
+        Problem,
+        progress::on_thread,
+        session::Session,
+        what::{EVIDENCE, What},
+    },
+    config_file::Config,
+    manifest::{Place, inventory::OnBuildError},
+    plan::spec::{self, definitions, expand},
+    report::{Event, Purpose},
+    scenario::{
+        case::{Case, DISRUPTIVE},
+        protocol::{Ask, Message, Refusal, Replied, Reply},
+        run::Keeping,
+        steps::own::parse_steps,
+    },
+    verdicts::{Exit, Outcome, step_and_message},
+};
+use anyhow::Context as _;
+use std::{io, path::Path, sync::Arc, thread, time::Duration};
+use tokio::sync::{
+    Mutex,
+    mpsc::{UnboundedReceiver, unbounded_channel},
+};
+
+const SERVES: &str = "the test runs";
+
+/// Tells the test that its request is understood, and refuses what cannot be served.
+pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
+    Message::Accepted.send().context("standard output cannot be written to")?;
+    if what.place.target == "docker" {
+        return Err(Problem::usage("a test cannot reach the ports within the container of the target docker; use local or kind"));
+    }
+    if what.selection().reads_standard_input() {
+        return Err(Problem::usage("a fixture cannot read manifests from standard input; write them to a file"));
+    }
+    Ok(())
+}
+
+/// Serves the deployment until standard input ends.
+pub(in crate::cli) fn run(first_step: &str, mut what: What, config: &Config) -> Result<Exit, Problem> {
+    let spare = tempfile::tempdir().context("no temporary folder can be created")?;
+    if what.evidence == Path::new(EVIDENCE) {
+        what.evidence = spare.path().join("evidence");
+    }
+    // A test could not say that it passed on a repaired copy.
+    what.on_build_error = OnBuildError::Stop;
+    let mut session = Session::open(&what, config, |runtime, events| on_thread(runtime, ignore(events)), false, Keeping::default())?;
+    let served = case(&session, first_step, what.place.is_local()).and_then(|case| serve(&session, case));
+    session.finish();
+    session.close().and(served).map(|()| Exit::Conformant)
+}
+
+async fn ignore(mut events: UnboundedReceiver<Event>) {
+    while events.recv().await.is_some_and(|event| !matches!(event, Event::RunFinished)) {}
+}
+
+/// A scenario may disturb a cluster that is its own.
+fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Case, Problem> {
+    let subject = match &session.subjects.all[..] {
+        [only] => Arc::clone(only),
+        [] => return Err(Problem::usage(session.subjects.without_redis.join("; "))),
+        several => {
+            let names: Vec<&str> = several.iter().map(|subject| subject.system.name.as_str()).collect();
+            return Err(Problem::usage(format!("a fixture runs one deployment; name one of {}", names.join(", "))));
+        }
+    };
+    let place = Place::of_file("the first step");
+    let mut written = parse_steps(first_step).map_err(Problem::usage)?;
+    written.extend(parse_steps(&format!("Given {SERVES}")).map_err(Problem::usage)?);
+    let own = definitions::of(&subject.system.documents).map_err(Problem::usage)?;
+    let steps = expand(&written, &place.file, &own).map_err(Problem::usage)?;
+    let tags = Vec::from_iter(has_own_cluster.then(|| DISRUPTIVE.to_owned()));
+    let scenario = Arc::new(spec::Scenario { name: "fixture".into(), place, steps, tags });
+    let (feature, promise) = (String::new(), "Redis starts".to_owned());
+    Ok(Case { subject, feature, guarantee: "test".into(), promise, scenario, redis: None, mutant: None, repetition: 1 })
+}
+
+fn serve(session: &Session, case: Case) -> Result<(), Problem> {
+    let ((sender, lines), cancel) = (unbounded_channel(), session.cancel.clone());
+    let reader = thread::Builder::new().name("input".into()).spawn(move || {
+        let _until_the_end = io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));
+        cancel.cancel();
+    });
+    reader.context("the thread that reads the test's calls does not start")?;
+    let lines = Mutex::new(lines);
+    let pass_on = async move |scenario: &mut Scenario| pass_on(scenario, &mut *lines.lock().await).await;
+    if !Steps::<()>::new().given(SERVES, pass_on).timeout(Duration::MAX).register() {
+        return Err(Problem::usage("a test program cannot serve a fixture; name the program redis-conformance"));
+    }
+    for result in session.try_cases(Purpose::Verify, &[case]).iter().filter(|_| !session.interrupted()) {
+        let is_violation = matches!(result.outcome, Outcome::Failed { .. });
+        let refusal = Refusal::explained(step_and_message(&result.outcome).1, &result.findings, is_violation);
+        send(Err(refusal)).context("standard output cannot be written to")?;
+    }
+    Ok(())
+}
+
+/// It does not return at the end of the input, which interrupts the run. So nothing waits for a recovery.
+async fn pass_on(scenario: &Scenario, lines: &mut UnboundedReceiver<String>) -> anyhow::Result<()> {
+    send(Ok(Reply::Done(Vec::new())))?;
+    while let Some(line) = lines.recv().await {
+        send(scenario.deployment.pass_on(line.parse::<Ask>()?).await)?;
+    }
+    std::future::pending().await
+}
+
+fn send(replied: Replied) -> io::Result<()> {
+    Message::Reply(replied).send()
+}

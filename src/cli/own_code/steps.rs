@@ -1,0 +1,226 @@
+//! Registers a team's functions as steps.
+
+use super::deployment::Deployment;
+use crate::{
+    cli::cargo_test::cargo_test,
+    scenario::steps::{
+        Failure, Step,
+        own::{Function, Invocation, Keyword, RustStep, register},
+    },
+};
+use futures::future::LocalBoxFuture;
+use sealed::{Returned, Sealed};
+use std::{
+    any::{Any, type_name},
+    fmt::{self, Display},
+    marker::PhantomData,
+    process::ExitCode,
+    str::FromStr,
+    time::Duration,
+};
+
+/// Your steps in Rust, which features can use beside the built-in ones. `S` is the state that they share within a scenario.
+///
+/// This is a whole test program, with `harness = false` as for [`cargo_test`](crate::cargo_test):
+///
+/// ```no_run
+/// use redis::AsyncTypedCommands as _;
+/// use redis_conformance::{Scenario, Steps};
+///
+/// #[derive(Default)]
+/// struct Shop {
+///     added: usize,
+/// }
+///
+/// async fn adds(shop: &mut Scenario<Shop>, customer: String, item: String) -> anyhow::Result<()> {
+///     let mut redis = shop.deployment.redis().await?.get_multiplexed_async_connection().await?;
+///     shop.state.added += redis.sadd(customer, item).await?;
+///     Ok(())
+/// }
+///
+/// async fn has_everything(shop: &mut Scenario<Shop>, customer: String) -> anyhow::Result<()> {
+///     let mut redis = shop.deployment.redis().await?.get_multiplexed_async_connection().await?;
+///     assert_eq!(redis.scard(customer).await?, shop.state.added);
+///     Ok(())
+/// }
+///
+/// fn main() -> std::process::ExitCode {
+///     Steps::new()
+///         .given("{word} has put {string} into the basket", adds)
+///         .then("{word} still has everything", has_everything)
+///         .cargo_test(&[])
+/// }
+/// ```
+///
+/// An error or a panic of a function is a violation at the feature's line. If a call on the [`Deployment`] fails, that failure decides the
+/// step, even if the function goes on.
+#[must_use = "nothing runs until `cargo_test` is called"]
+pub struct Steps<S = ()> {
+    all: Vec<RustStep>,
+    timeout: Duration,
+    state: PhantomData<fn() -> S>,
+}
+
+/// What the steps in Rust of one scenario share. They run on one thread with a Tokio runtime, so nothing here needs to be `Send`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Scenario<S = ()> {
+    /// The deployment that the scenario's steps work on.
+    pub deployment: Deployment,
+    /// Your state. Each scenario begins with the default.
+    pub state: S,
+    /// The doc string below the present step.
+    pub doc_string: Option<String>,
+    /// The rows of the table below the present step.
+    pub table: Vec<Vec<String>>,
+}
+
+/// An async function that can be a step. `P` is inferred.
+///
+/// It takes `&mut Scenario<S>`, and then up to six parameters whose types are [`FromStr`]: one for each `{string}`, `{word}`, `{int}`,
+/// `{float}` or `{}` of its expression. It returns nothing, or a `Result<(), E>` whose error is [`Display`].
+#[diagnostic::on_unimplemented(note = "a step is an `async fn(&mut Scenario<S>, A, B, …)` that returns `()` or `Result<(), impl Display>`")]
+pub trait StepFn<S, P>: Sealed<S, P> {}
+
+impl<F: Sealed<S, P>, S, P> StepFn<S, P> for F {}
+
+impl<S: Default + 'static> Steps<S> {
+    /// No steps yet.
+    pub fn new() -> Self {
+        Self { all: Vec::new(), timeout: Duration::from_mins(5), state: PhantomData }
+    }
+
+    /// Adds a `Given` step with a [Cucumber expression](https://github.com/cucumber/cucumber-expressions).
+    #[track_caller]
+    pub fn given<P: 'static>(self, expression: &str, function: impl StepFn<S, P>) -> Self {
+        self.with(Keyword::Given, expression, function)
+    }
+
+    /// Adds a `When` step.
+    #[track_caller]
+    pub fn when<P: 'static>(self, expression: &str, function: impl StepFn<S, P>) -> Self {
+        self.with(Keyword::When, expression, function)
+    }
+
+    /// Adds a `Then` step.
+    #[track_caller]
+    pub fn then<P: 'static>(self, expression: &str, function: impl StepFn<S, P>) -> Self {
+        self.with(Keyword::Then, expression, function)
+    }
+
+    /// Sets how long each of these steps may take. After that its scenario ends without a verdict. The default is five minutes.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Does what [`cargo_test`](crate::cargo_test) does, with these steps.
+    ///
+    /// Do nothing else in `main`: the test program starts itself again for parts of its work, also within pods.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    #[must_use]
+    pub fn cargo_test(self, arguments: &[&str]) -> ExitCode {
+        assert!(self.register(), "a program can register its steps only once");
+        cargo_test(arguments)
+    }
+
+    pub(super) fn register(self) -> bool {
+        register(self.all, self.timeout)
+    }
+
+    #[track_caller]
+    fn with<P: 'static, F: StepFn<S, P>>(mut self, keyword: Keyword, expression: &str, function: F) -> Self {
+        self.all.push(RustStep::new(keyword, expression, Box::new(Typed::<F, S, P>(function, PhantomData))));
+        self
+    }
+}
+
+impl<S: Default + 'static> Default for Steps<S> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<S> fmt::Debug for Steps<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.all.iter().map(|step| format!("{} {}", step.keyword_name(), step.expression))).finish()
+    }
+}
+
+struct Typed<F, S, P>(F, PhantomData<fn() -> (S, P)>);
+
+impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for Typed<F, S, P> {
+    fn parameters(&self) -> usize {
+        F::PARAMETERS
+    }
+
+    fn invoke<'a>(&'a self, kept: &'a mut Option<Box<dyn Any>>, invocation: Invocation) -> LocalBoxFuture<'a, Step> {
+        let Invocation { asks, arguments, doc_string, table } = invocation;
+        let deployment = Deployment { asks, served: None };
+        Box::pin(async move {
+            let kept =
+                kept.get_or_insert_with(|| Box::new(Scenario { deployment, state: S::default(), doc_string: None, table: Vec::new() }));
+            let scenario = kept.downcast_mut::<Scenario<S>>().ok_or_else(|| Failure::broken("the steps have different states"))?;
+            (scenario.doc_string, scenario.table) = (doc_string, table);
+            self.0.invoke(scenario, arguments).await
+        })
+    }
+}
+
+mod sealed {
+    use super::{LocalBoxFuture, Scenario, Step};
+
+    pub trait Sealed<S, P>: Send + Sync + 'static {
+        const PARAMETERS: usize;
+
+        fn invoke<'a>(&'a self, scenario: &'a mut Scenario<S>, arguments: Vec<String>) -> LocalBoxFuture<'a, Step>;
+    }
+
+    pub trait Returned: 'static {
+        fn judged(self) -> Step;
+    }
+}
+
+impl Returned for () {
+    fn judged(self) -> Step {
+        Ok(())
+    }
+}
+
+impl<E: Display + 'static> Returned for Result<(), E> {
+    fn judged(self) -> Step {
+        self.map_err(|error| Failure::violated(format!("{error:#}")))
+    }
+}
+
+fn parsed<T: FromStr<Err: Display>>(text: &str) -> Step<T> {
+    let remedy = "correct the step, or the type in its function";
+    text.parse().map_err(|error| Failure::broken(format!("{text:?} is no {}: {error}; {remedy}", type_name::<T>())))
+}
+
+macro_rules! step_fn {
+    ($($kind:ident $value:ident),*) => {
+        impl<F, S: 'static, R: Returned, $($kind: FromStr<Err: Display> + 'static),*> Sealed<S, fn($($kind),*) -> R> for F
+        where
+            F: AsyncFn(&mut Scenario<S>, $($kind),*) -> R + Send + Sync + 'static,
+        {
+            const PARAMETERS: usize = <[&str]>::len(&[$(stringify!($value)),*]);
+
+            fn invoke<'a>(&'a self, scenario: &'a mut Scenario<S>, arguments: Vec<String>) -> LocalBoxFuture<'a, Step> {
+                Box::pin(async move {
+                    let [$($value),*] = &arguments[..] else { return Err(Failure::broken("the function takes other parameters")) };
+                    self(scenario, $(parsed::<$kind>($value)?),*).await.judged()
+                })
+            }
+        }
+    };
+}
+
+step_fn!();
+step_fn!(A a);
+step_fn!(A a, B b);
+step_fn!(A a, B b, C c);
+step_fn!(A a, B b, C c, D d);
+step_fn!(A a, B b, C c, D d, E e);
+step_fn!(A a, B b, C c, D d, E e, G g);

@@ -1,0 +1,113 @@
+//! Runs steps that a team's code gives as text. They join the scenario, so that later steps see them as if the feature had them.
+
+use super::register::RustStep;
+use crate::{
+    plan::spec::{
+        definitions::{self, Definition},
+        expand,
+    },
+    scenario::steps::{Failure, Step, World, fix_of_step, inspect, nearest},
+    verdicts::Qualifier,
+};
+use cucumber::{
+    gherkin::{self, Feature, GherkinEnv},
+    step::{Collection, WithContext},
+};
+use futures::FutureExt as _;
+use std::{panic::AssertUnwindSafe, sync::Arc};
+
+/// The steps in some lines of Gherkin, each with the text or table below it.
+///
+/// # Errors
+/// The lines hold anything else.
+pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
+    let text = text.trim();
+    let has_keyword = ["Given ", "When ", "Then "].iter().any(|keyword| text.starts_with(keyword));
+    let feature = Feature::parse(format!("Feature: own\nScenario: own\n{text}\n"), GherkinEnv::default()).ok();
+    match feature.as_ref().filter(|feature| has_keyword && feature.rules.is_empty()).map(|feature| &feature.scenarios[..]) {
+        Some([only]) if only.examples.is_empty() && only.description.is_none() && !only.steps.is_empty() => Ok(only.steps.clone()),
+        _ => Err(format!("{text:?} is no step; begin it with Given, When or Then, and give each step a line of its own")),
+    }
+}
+
+impl World {
+    pub(super) async fn run_steps(&mut self, text: &str) -> Step {
+        self.evidence().redactor().learn_from_output(text.as_bytes());
+        let own = definitions::of(&self.stage.case.subject.system.documents).map_err(|error| Failure::broken(error.to_string()))?;
+        let steps = expand(&parse_steps(text).map_err(Failure::broken)?, &Arc::new("your code".into()), &own);
+        let (steps, functions) = (steps.map_err(|error| Failure::broken(error.to_string()))?, Self::collection());
+        let bind = |step: &gherkin::Step| self.bind(step, &functions, &own).map_err(|why| Failure::broken(why).within(&written(step)));
+        let bound: Vec<_> = steps.iter().map(bind).collect::<Step<_>>()?;
+
+        let (mut case, first) = (self.stage.case.clone(), self.step + 1);
+        Arc::make_mut(&mut case.scenario).steps.splice(first..first, steps.iter().cloned());
+        if case.manner() != self.stage.case.manner() {
+            let remedy = "tag the scenario @disruptive; a fixture can do it only on the target local";
+            return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
+        }
+        self.stage.case = case;
+        for (step, function) in steps.iter().zip(bound) {
+            (self.step, self.inserted) = (self.step + 1, self.inserted + 1);
+            if let Err(failure) = self.run_step(step, function).await {
+                Arc::make_mut(&mut self.stage.case.scenario).steps.drain(self.step + 1..first + steps.len());
+                return Err(failure.within(&written(step)));
+            }
+        }
+        Ok(())
+    }
+
+    fn bind<'f>(&self, step: &gherkin::Step, functions: &'f Collection<Self>, own: &[Definition]) -> Result<WithContext<'f, Self>, String> {
+        match functions.find(step) {
+            _ if RustStep::of(step).is_some() => Err("this step is written in Rust; call its function".into()),
+            Ok(Some(function)) => inspect(step).map(|_| function),
+            Ok(None) => Err(format!("this step is undefined; did you mean `{}`?", nearest(step, self.stage.built_ins(), own))),
+            Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
+        }
+    }
+
+    /// A check whose premise did not occur fails at once: a plain test has no later moment at which to say so.
+    async fn run_step(&mut self, step: &gherkin::Step, (function, _, location, context): WithContext<'_, Self>) -> Step {
+        self.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
+        let (fix, unmet) = (location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default(), self.grounds.unmet.len());
+        drop(Failure::take());
+        if AssertUnwindSafe(function(self, context)).catch_unwind().await.is_err() {
+            let failure = Failure::take().unwrap_or_else(|| Failure::broken("it panicked; this is a bug in redis-conformance"));
+            return Err(failure.or_fixed_by(self.fitting(&fix)));
+        }
+        self.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
+    }
+
+    /// Who was not asked, beside the first `known` members.
+    pub(super) fn left_out_since(&self, known: usize) -> Vec<String> {
+        let reason = |qualifier: &Qualifier| match qualifier {
+            Qualifier::NotAsked { reason, .. } => Some(self.evidence().redactor().text(reason)),
+            _ => None,
+        };
+        self.grounds.not_asked.iter().skip(known).filter_map(reason).collect()
+    }
+}
+
+fn written(step: &gherkin::Step) -> String {
+    format!("{} {}", step.keyword.trim(), step.value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #![proptest_config(crate::seeded(128))]
+
+        #[test]
+        fn no_line_is_dropped_without_an_error(lines in proptest::collection::vec(proptest::sample::select(&[
+            "Given a", "  When b", "Then c", "And d", "e", "Scenario: f", "Rule: g", "@h", "Examples:", "When", "Background:",
+        ][..]), 0..5)) {
+            let is_step = |line: &&str| line.contains(' ') && !line.contains(':');
+            let is_valid = lines.iter().all(is_step) && lines.first().is_some_and(|first| *first != "And d");
+            match parse_steps(&lines.join("\n")) {
+                Ok(steps) => assert!(steps.len() == lines.len() && lines[0] != "And d", "{lines:?}"),
+                Err(error) => assert!(!is_valid, "{error}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs a team's own code in a scenario: its steps in Rust, and its commands on this machine. Both reach the deployment on loopback.
+
+mod command;
+mod inner;
+mod ports;
+mod register;
+mod worker;
+
+use crate::{
+    base::wait::at_most,
+    plan::spec::Line,
+    scenario::{
+        protocol::{Ask, Hidden, Refusal, Reply, answer},
+        steps::{Failure, Step, World, stage::Stage},
+    },
+    verdicts::step_and_message,
+};
+pub(crate) use command::{LocalCommand, is_local_command};
+use cucumber::{
+    gherkin,
+    step::{Collection, Context, Location},
+};
+use futures::future::LocalBoxFuture;
+pub(crate) use gherkin::StepType as Keyword;
+pub(crate) use inner::parse_steps;
+pub(crate) use register::{Function, Invocation, RustStep, mistakes, register, rust_steps};
+use std::{panic::resume_unwind, sync::Arc, time::Instant};
+use tokio::sync::oneshot;
+use worker::Worker;
+pub(crate) use worker::panic_of_a_step;
+
+/// Adds the steps in Rust to the built-in ones.
+pub(super) fn with_rust_steps(mut all: Collection<World>) -> Collection<World> {
+    for step in rust_steps() {
+        // `mistakes` ends the run for the others.
+        let Ok(pattern) = step.pattern().cloned() else { continue };
+        let location = Some(Location { path: step.location.file(), line: step.location.line(), column: step.location.column() });
+        all = match step.keyword {
+            Keyword::Given => all.given(location, pattern, run_rust_step),
+            Keyword::When => all.when(location, pattern, run_rust_step),
+            Keyword::Then => all.then(location, pattern, run_rust_step),
+        };
+    }
+    all
+}
+
+fn run_rust_step(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
+    Box::pin(async move {
+        if let Err(failure) = world.call(&step).await {
+            // As in Cucumber's macros, formatting hands the failure to the runner.
+            resume_unwind(Box::new(failure.to_string()));
+        }
+    })
+}
+
+impl Stage {
+    /// Whether the scenario has code of the team, which may use any application.
+    pub(in crate::scenario::steps) fn has_own_code(&self) -> bool {
+        self.case.scenario.steps.iter().any(|step| is_local_command(&step.value) || RustStep::of(step).is_some())
+    }
+}
+
+impl World {
+    async fn call(&mut self, step: &gherkin::Step) -> Step {
+        if self.stage.reads_only_files {
+            return Err(Failure::broken("Redis did not start"));
+        }
+        let own = RustStep::of(step).ok_or_else(|| Failure::broken("the step has no function"))?;
+        self.grounds.reached.get_or_insert_default();
+        self.point_ports().await?;
+        let mut worker = self.state.get_mut::<Option<Worker>>().take().map_or_else(Worker::start, Ok)?;
+        let done = worker.call(own, step);
+        // A request looks at the next step. Behind those of the function, that must not be a check of the feature.
+        Arc::make_mut(&mut self.stage.case.scenario).steps.insert(self.step + 1, step.clone());
+        let result = Box::pin(self.serve(&mut worker, own, done)).await;
+        Arc::make_mut(&mut self.stage.case.scenario).steps.remove(self.step + 1);
+        *self.state.get_mut::<Option<Worker>>() = Some(worker);
+        // Reports name the line of a step only if it is in a definition or gives no verdict.
+        let lines = self.stage.case.scenario.lines(step);
+        result.map_err(|failure| match &lines[..] {
+            [Line { place, .. }] if failure.is_violation() => failure.within(&format!("{}:{}", place.file.display(), place.line)),
+            _ => failure,
+        })
+    }
+
+    /// Replies to the function until it returns. The first ask that fails decides the step, whatever the function makes of it.
+    async fn serve(&mut self, worker: &mut Worker, own: &RustStep, mut done: oneshot::Receiver<Step>) -> Step {
+        let (began, timeout, mut first_failure) = (Instant::now(), register::timeout(), None::<Failure>);
+        let result = loop {
+            let next = async {
+                tokio::select! {
+                    biased;
+                    result = &mut done => Err(result),
+                    Some(question) = worker.questions.recv() => Ok(question),
+                    never = self.follow_master() => match never {},
+                }
+            };
+            let (ask, asker) = match at_most(timeout.saturating_sub(began.elapsed()), "the function of the step", next).await {
+                Some(Ok(question)) => question,
+                Some(Err(result)) => break result.unwrap_or_else(|_| Err(Failure::broken("the thread for steps in Rust has ended"))),
+                None => {
+                    let remedy = "if it needs longer, raise Steps::timeout";
+                    break Err(Failure::broken(format!("the step of {} has not returned within {timeout:?}; {remedy}", own.location)));
+                }
+            };
+            let replied = Box::pin(self.reply_to(ask)).await;
+            first_failure = first_failure.or_else(|| replied.as_ref().err().cloned());
+            answer(asker, replied.map_err(|failure| self.refusal(failure)));
+        };
+        first_failure.map_or_else(|| result.map_err(|failure| failure.undecided_if(self.broken_port())), Err)
+    }
+
+    async fn reply_to(&mut self, ask: Ask) -> Step<Reply> {
+        Ok(match ask {
+            Ask::Steps(text) => {
+                self.grounds.reach();
+                let known = self.grounds.not_asked.len();
+                let result = self.run_steps(&text).await;
+                result.and(self.point_ports().await)?;
+                Reply::Done(self.left_out_since(known))
+            }
+            Ask::Answers => {
+                self.grounds.reach();
+                Reply::Answers(self.last_answers()?)
+            }
+            Ask::Service(name) => Reply::Address(self.port_of_service(&name).await?),
+            Ask::Master => Reply::Url(Hidden(self.port_of_master().await?.url())),
+        })
+    }
+
+    fn refusal(&self, failure: Failure) -> Refusal {
+        let failure = self.explained(failure);
+        let outcome = failure.clone().at(String::new());
+        let mut refusal = Refusal::explained(step_and_message(&outcome).1, failure.findings(), failure.is_violation());
+        refusal.text.extend(failure.fix().filter(|_| failure.findings().is_empty()).map(|fix| format!("\n  fix: {}", fix.text)));
+        Refusal { text: self.evidence().redactor().text(&refusal.text), ..refusal }
+    }
+
+    /// Drops the state of the steps in Rust, and then closes the ports.
+    pub(in crate::scenario::steps) async fn end_own_code(&mut self) {
+        if let Some(worker) = self.state.get_mut::<Option<Worker>>().take() {
+            worker.end().await;
+        }
+        self.close_ports();
+    }
+}
