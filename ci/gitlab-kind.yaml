@@ -3,7 +3,7 @@
 #
 # The runner must be privileged, as GitLab's hosted ones are: Docker runs in the job itself, not in a service beside it, so that the
 # cluster's address is that of the job.
-kind:
+.with-docker:
   image: rust:1.95-bookworm
   timeout: 90 minutes
   interruptible: true
@@ -28,11 +28,22 @@ kind:
     # Not on the job's own root, an overlay, on which no other can be stacked.
     - dockerd --data-root "$CI_BUILDS_DIR/.docker" >dockerd.log 2>&1 &
     - timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done' || { cat dockerd.log; exit 1; }
-  script:
-    - cargo test --features kind
   artifacts:
     when: on_failure
     expire_in: 1 week
     paths:
       - .redis-conformance/evidence
       - dockerd.log
+
+# Three machines share the guarantees, each with a cluster of its own.
+kind:
+  extends: .with-docker
+  parallel: 3
+  script:
+    - REDIS_CONFORMANCE_SHARD=$CI_NODE_INDEX/$CI_NODE_TOTAL cargo test --features kind --test guarantees
+
+# The rest of `cargo test --features kind`.
+kind-other-tests:
+  extends: .with-docker
+  script:
+    - 'cargo test --features kind -- --skip={local,kind}::{mcp,agentsmith,aikernel}::'

@@ -1,6 +1,6 @@
 //! `cargo_test` as a team uses it. Under any other name, this program is the team's test program.
 //!
-//! The names of its tests and the tag `@variant` are released.
+//! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are released.
 
 #[path = "team/own_code.rs"]
 mod own_code;
@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 const REDIS: &str = include_str!("../ci/bench/redis.yaml");
 const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
+const SHARD: &str = "REDIS_CONFORMANCE_SHARD";
 const SYSTEM: &str = "systems: {shop: {features: shop.feature, manifests: k8s}}\n";
 const FEATURE: &str = r#"Feature: Shop
   @SHOP-1
@@ -69,6 +70,8 @@ fn main() -> ExitCode {
     let trials = trials![
         guarantees_and_events_are_listed_without_a_run,
         a_filter_runs_only_its_test,
+        each_test_is_listed_in_exactly_one_shard,
+        a_shard_runs_only_its_tests,
         the_events_of_a_system_get_its_values,
         an_empty_dir_fails_with_its_line,
         a_tolerated_loss_is_named,
@@ -108,7 +111,7 @@ impl Team {
 
     fn test(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env::current_exe().expect("this program"));
-        command.arg0("redis-test").args(arguments).current_dir(self.0.path());
+        command.arg0("redis-test").args(arguments).current_dir(self.0.path()).env_remove(SHARD);
         command
     }
 }
@@ -148,6 +151,31 @@ fn a_filter_runs_only_its_test() {
     for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
         expect(&mut team.test(&[name, "--nocapture"]), 0, &[": 1 scenario,", "1 passed; 0 failed"]);
     }
+}
+
+fn each_test_is_listed_in_exactly_one_shard() {
+    let team = Team::new(SYSTEM, REDIS);
+    let listed = |shard: &str, filter: &str| -> Vec<String> {
+        let list = expect(team.test(&["--list", filter]).env(SHARD, shard), 0, &[]);
+        list.split_terminator(": test").map(|name| name.trim().to_owned()).collect()
+    };
+    let shards = ["1/3", "2/3", "3/3"].map(|shard| listed(shard, "::"));
+    let (mut all, mut together) = (listed("", "::"), shards.concat());
+    all.sort();
+    together.sort();
+    assert_eq!(together, all);
+    assert!(shards.iter().all(|names| !names.is_empty()), "{shards:?}");
+    let of_events: Vec<String> = shards[1].iter().filter(|name| name.contains("::k8s::")).cloned().collect();
+    assert_eq!(listed("2/3", "::k8s::"), of_events, "a filter moves no test");
+    expect(team.test(&["--list"]).env(SHARD, "4/3"), 2, &["REDIS_CONFORMANCE_SHARD is \"4/3\": expected K/N"]);
+}
+
+fn a_shard_runs_only_its_tests() {
+    let team = Team::new("limits: {k8s: {require: [pod-deleted, rollout]}}", REDIS);
+    let name = "local::k8s::pod-deleted";
+    let outputs = ["1/2", "2/2"].map(|shard| expect(team.test(&[name]).env(SHARD, shard), 0, &[&format!("this is shard {shard}")]));
+    assert_eq!(outputs.iter().filter(|text| text.contains("1 passed")).count(), 1, "{outputs:?}");
+    expect(team.test(&[]).env(SHARD, "99/99"), 0, &["running 0 tests"]);
 }
 
 fn an_empty_dir_fails_with_its_line() {

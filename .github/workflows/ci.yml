@@ -1,4 +1,4 @@
-# ci/run for every change; ci/full once a week and on request. Nodes are kind's own images.
+# ci/run and the guarantees on kind for every change; ci/full once a week and on request. Nodes are kind's own images.
 name: ci
 on:
   push:
@@ -24,6 +24,40 @@ jobs:
       - run: |
           rustup toolchain install 1.95 --profile minimal
           cargo +1.95 check --locked --all-features --bins --test kind --test guarantees
+  # Three machines share the guarantees, each with a cluster of its own.
+  kind:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      REDIS_CONFORMANCE_SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/cache@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
+        with:
+          path: |
+            ~/.cargo/registry
+            ~/.cargo/git
+            target
+          key: kind-${{ hashFiles('Cargo.lock') }}
+          restore-keys: kind-
+      - run: |
+          rustup toolchain install 1.95 --profile minimal
+          rustup default 1.95
+      - run: ci/bootstrap --all
+      - run: cargo test --locked --features kind --test guarantees -- --skip 'local::'
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
+        if: failure()
+        with:
+          name: evidence-kind-${{ matrix.shard }}
+          path: .redis-conformance/evidence
+          include-hidden-files: true
+          if-no-files-found: ignore
   # README's second command, with no set-up but Rust's version.
   ci:
     strategy:

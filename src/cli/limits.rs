@@ -61,10 +61,12 @@ impl LimitFlags {
                 max_loss: self.max_loss.or(entries.iter().filter_map(|limits| limits.max_loss).min()),
             }
         });
+        let has_events =
+            run.verdict.events().next().is_some() || run.verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty());
         for (flag, limit) in [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)] {
             let Some(limit) = limit else { continue };
             run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
-            if run.verdict.events().next().is_none() && run.unmeasured.is_none() {
+            if !has_events && run.unmeasured.is_none() {
                 run.unmeasured = Some(format!("{flag}: nothing was measured; it applies to the events of `verify PATH`"));
             }
         }

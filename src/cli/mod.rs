@@ -32,6 +32,7 @@ mod released_flags;
 mod report_file;
 mod schema;
 mod session;
+mod shard;
 mod steps;
 mod target;
 mod verify;

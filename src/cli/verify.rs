@@ -13,6 +13,7 @@ use super::{
     released_flags::ReleasedFlags,
     report_file::{ReportFile, among},
     session::Session,
+    shard::{Shard, Split},
     what::What,
 };
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
         run::{Keeping, add_other_findings, dry_run},
         selection::{Choice, Subjects},
     },
-    verdicts::{Exit, ScenarioResult, Verdict, is_generic, survival::Event},
+    verdicts::{Exit, Verdict, is_generic, survival::Event},
 };
 use anyhow::Context as _;
 use bytesize::ByteSize;
@@ -79,6 +80,10 @@ pub(super) struct Verify {
     /// Run only scenarios with matching tags, such as "not @long" or "@long and not @disruptive".
     #[arg(long, value_name = "EXPRESSION")]
     tags: Option<Tags>,
+
+    /// Run only part K of N, such as 2/3. The guarantees and events are split by their expected time, in the same way on every machine.
+    #[arg(long, value_name = "K/N")]
+    pub(super) shard: Option<Shard>,
 
     /// Run each scenario this many times.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -242,6 +247,10 @@ impl Verify {
         let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
         let what = self.what_runs(&config);
         let documents = self.documents(&config)?;
+        let split = match self.shard {
+            Some(shard) => self.with_all_cases(&config, async |_, cases| Ok(Split::of(shard, &cases).await))?,
+            None => None,
+        };
         let mut session = Session::open(
             &what,
             &config,
@@ -259,20 +268,25 @@ impl Verify {
         let has_page = self.format == HTML.name || self.reports.iter().any(|report| report.format.name == HTML.name);
         let origins = if has_page { session.origins(&what) } else { Vec::new() };
         let mut cases = session.wait_for(self.cases(&session.subjects, &config));
+        let others = split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
+        let shard = split.as_ref().map(|split| session.wait_for(split.scope(&others)));
         let mut plan = Plan::select(self.tests(), &what.place, &mut cases);
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
             let is_its_event = |event| cases[index].tagged_event() == Some(event);
             // Only the whole run can leave a limit unmeasured.
-            let judge =
-                |scenarios| Run { unmeasured: None, ..self.judge(arguments, &config, &session, &coverage, scenarios, is_its_event) };
+            let judge = |scenarios| {
+                let verdict = Verdict { shard: shard.clone(), ..session.verdict(scenarios) };
+                Run { unmeasured: None, ..self.judge(arguments, &config, &session, &coverage, verdict, is_its_event) }
+            };
             if let Err(error) = plan.record(index, result, judge) {
                 print_error(&format!("error: the test program takes no more results: {error}"));
                 session.cancel.cancel();
             }
         });
         session.finish();
+        let verdict = Verdict { shard, ..session.verdict(scenarios) };
         let mut run = self
-            .judge(arguments, &config, &session, &coverage, scenarios, |event| self.allows(event) && !plan.skipped_events.contains(&event));
+            .judge(arguments, &config, &session, &coverage, verdict, |event| self.allows(event) && !plan.skipped_events.contains(&event));
         // `cargo test` has a test for each guarantee, and none for the rest.
         if !self.is_comparison() && self.tests().is_none() {
             let is_system = |subject: &&_| cases.iter().any(|case| Arc::ptr_eq(&case.subject, subject) && !case.is_generic());
@@ -283,6 +297,8 @@ impl Verify {
             let readers: Vec<_> = tried.filter_map(|subject| session.wait_for(subject.reader(session.redactor()))).collect();
             rules::try_advice(&readers, &config, run.verdict.findings_mut());
         }
+        // One shard is enough to try an upgrade or to start the applications.
+        cases.extend(others);
         if self.from.is_some()
             && run.unmeasured.is_none()
             && self.takes_defaults()
@@ -295,6 +311,9 @@ impl Verify {
         if let Some(names) = what.applications.as_ref().filter(|_| is_due && run.unmeasured.is_none()) {
             run.unmeasured = applications::not_started(names, &session, &cases);
         }
+        run.unmeasured = run.unmeasured.take().or(split.and_then(|split| split.unread));
+        // Added last: unlike other narrowed runs, the shards together answer for the whole.
+        run.limited_by.extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
         // A filter may have left out all that a limit applies to.
         run.unmeasured.take_if(|_| !plan.skipped_events.is_empty());
         documents::redact(&session, &mut coverage);
@@ -313,20 +332,31 @@ impl Verify {
         self.with_planned_cases(arguments, async |cases| Ok(cases))
     }
 
-    /// The files of built-in systems exist until `then` returns.
+    /// Gives `then` the cases of this shard. It fails if no shard has any.
     fn with_planned_cases<T>(&self, arguments: &Arguments, then: impl AsyncFnOnce(Vec<Case>) -> Result<T, Problem>) -> Result<T, Problem> {
-        let config = arguments.config()?;
+        self.with_all_cases(&arguments.config()?, async |subjects, mut cases| {
+            if !subjects.without_redis.is_empty() || cases.is_empty() {
+                let reason = Some(subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty());
+                let reason = reason.unwrap_or_else(|| "the arguments select no scenario".to_owned());
+                return Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) });
+            }
+            if let Some(shard) = self.shard
+                && let Some(split) = Split::of(shard, &cases).await
+            {
+                split.take_others(&mut cases);
+            }
+            then(cases).await
+        })
+    }
+
+    /// Gives `then` the cases of all shards. The files of built-in systems exist until it returns.
+    fn with_all_cases<T>(&self, config: &Config, then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, Problem>) -> Result<T, Problem> {
         let spare = tempfile::tempdir().context("no temporary folder can be created")?;
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-        let subjects = runtime.block_on(Box::pin(self.what_runs(&config).selection().subjects(&config, spare.path())))?;
-        let cases = runtime.block_on(self.cases(&subjects, &config));
-        let reason = match subjects.without_redis.join("; ") {
-            reason if !reason.is_empty() => reason,
-            _ if cases.is_empty() => "the arguments select no scenario".to_owned(),
-            _ => return runtime.block_on(then(cases)),
-        };
-        Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) })
+        let subjects = runtime.block_on(Box::pin(self.what_runs(config).selection().subjects(config, spare.path())))?;
+        let cases = runtime.block_on(self.cases(&subjects, config));
+        runtime.block_on(Box::pin(then(subjects, cases)))
     }
 
     /// Reads everything that a run would read, and reports the mistakes.
@@ -346,7 +376,8 @@ impl Verify {
                 |is_draft: bool| cases.iter().filter(|case| case.repetition == 1 && case.scenario.steps.is_empty() == is_draft).count();
             let found = if mistakes.is_empty() { "no mistakes".to_owned() } else { plural(mistakes.len(), "mistake") };
             let drafts = if count(true) == 0 { String::new() } else { format!(" and {}", plural(count(true), "draft")) };
-            let summary = format!("dry run: {found} in {}{drafts}; nothing was tested\n", plural(count(false), "scenario"));
+            let shard = self.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+            let summary = format!("dry run: {found} in {}{drafts}{shard}; nothing was tested\n", plural(count(false), "scenario"));
             print(&inert(&mistakes.iter().flat_map(|mistake| [mistake.as_str(), "\n"]).chain([summary.as_str()]).collect::<String>()))?;
             Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
         };
@@ -375,17 +406,16 @@ impl Verify {
         Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
     }
 
-    /// The run that these scenarios make, held to the limits. Only the `selected` events can be required.
+    /// The run that this verdict makes, held to the limits. Only the `selected` events can be required.
     fn judge(
         &self,
         arguments: &Arguments,
         config: &Config,
         session: &Session,
         coverage: &[Coverage],
-        scenarios: Vec<ScenarioResult>,
+        mut verdict: Verdict,
         selected: impl Fn(Event) -> bool,
     ) -> Run {
-        let mut verdict = session.verdict(scenarios);
         verdict.excuse_other_applications(session.subjects.all.iter().any(|subject| subject.names_applications()));
         if !config.all_findings {
             rules::fold_losses(&mut verdict);

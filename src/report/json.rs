@@ -30,6 +30,9 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
         "survival": verdict.survivals(),
         "remarks": verdict.remarks,
     });
+    if let Some(shard) = &verdict.shard {
+        report["run"]["shard"] = json!(shard.name);
+    }
     if !coverage.is_empty() {
         report["documents"] = super::coverage::json(coverage);
     }

@@ -107,12 +107,16 @@ impl Run {
                 reason: "redis-conformance itself went wrong; what it wrote about it is in the evidence".into(),
             };
         }
-        match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
+        let ending = match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
             (Ending { exit: Exit::Conformant, .. }, Some(reason)) => Ending { exit: Exit::Undecided, reason: reason.clone() },
             (Ending { exit: Exit::Undecided, .. }, Some(reason)) if self.verdict.scenarios.is_empty() => {
                 Ending { exit: Exit::Undecided, reason: reason.clone() }
             }
             (ending, _) => ending,
+        };
+        match &self.verdict.shard {
+            Some(shard) => Ending { reason: format!("{} (shard {})", ending.reason, shard.name), ..ending },
+            None => ending,
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) const WARNING: (&str, Paint) = ("⚠", Paint::Odd);
 /// Writes the whole report; `verbose` adds what was measured.
 pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }: Extras<'_>) -> String {
     let mut out = String::new();
-    if run.verdict.scenarios.is_empty() && run.unmeasured.is_some() && !verbose {
+    if run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some()) && !verbose {
         ending(&mut out, run, style);
         return out;
     }

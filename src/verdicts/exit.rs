@@ -122,6 +122,9 @@ impl Verdict {
             let also = if violated.is_empty() { violated } else { format!("; already violated: {violated}") };
             return Ending::new(Exit::Interrupted, format!("interrupted after {}{also}", plural(tried, "scenario")));
         }
+        if self.scenarios.is_empty() && self.shard.as_ref().is_some_and(|shard| shard.is_empty) {
+            return Ending::new(Exit::Conformant, "nothing ran here: there are more shards than tests");
+        }
         if self.scenarios.is_empty() {
             return Ending::new(Exit::Undecided, "nothing was selected, so nothing ran");
         }

@@ -50,13 +50,15 @@ impl Verdict {
     pub(crate) fn enforce(&mut self, limits: impl Fn(&str, &str) -> Limits) {
         let mut by_redis: BTreeMap<(String, String), Vec<&mut ScenarioResult>> = BTreeMap::new();
         for scenario in &mut self.scenarios {
-            if let Some(survival) = scenario.survival.as_ref().filter(|survival| survival.fate != Fate::NotTried) {
+            if let Some(survival) = &scenario.survival {
                 by_redis.entry((scenario.system.clone(), survival.redis.clone())).or_default().push(scenario);
             }
         }
-        for ((system, redis), mut tried) in by_redis {
+        for ((system, redis), rows) in by_redis {
             let Limits { require, max_outage, max_loss } = limits(&system, &redis);
-            tried.retain(|scenario| scenario.outcome.standing() != Standing::Broken);
+            let (mut tried, mut others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|scenario| {
+                scenario.outcome.standing() != Standing::Broken && scenario.survival.as_ref().is_some_and(|row| row.fate != Fate::NotTried)
+            });
             for scenario in &mut tried {
                 if let Some(limit) = max_outage {
                     scenario.check("outage-too-long", &format!("max-outage {limit:?}"), |survival| outage(survival, limit));
@@ -69,8 +71,11 @@ impl Verdict {
                 }
             }
             let was_tried = |event: Event| tried.iter().flat_map(|scenario| &scenario.survival).any(|survival| survival.event == event);
-            let events: Vec<Event> = require.into_iter().filter(|event| !was_tried(*event)).collect();
-            if let Some(survival) = tried.first_mut().and_then(|scenario| scenario.survival.as_mut()).filter(|_| !events.is_empty()) {
+            let is_elsewhere = |event: Event| self.shard.as_ref().is_some_and(|shard| shard.leaves_out(&system, &redis, event));
+            let events: Vec<Event> = require.into_iter().filter(|event| !was_tried(*event) && !is_elsewhere(*event)).collect();
+            // Other shards may have all the events that can happen here.
+            let row = tried.first_mut().or(others.first_mut().filter(|_| self.shard.is_some()));
+            if let Some(survival) = row.and_then(|scenario| scenario.survival.as_mut()).filter(|_| !events.is_empty()) {
                 let names: Vec<&str> = events.iter().map(|event| event.name()).collect();
                 let text = format!("Required of {}, but not tested: {}.", survival.name(), names.join(", "));
                 let finding = Finding { events, ..survival.finding("required-event-not-tried", Severity::Untested, text) };

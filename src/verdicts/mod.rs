@@ -15,6 +15,7 @@ mod mutation;
 pub(crate) mod outlook;
 mod qualifier;
 pub(crate) mod rule_ids;
+mod shard;
 mod stored;
 pub(crate) mod survival;
 mod untested;
@@ -36,6 +37,7 @@ pub(crate) use limits::Limits;
 pub use mutation::{Fate, MutantResult, Mutation};
 pub(crate) use qualifier::Qualifier;
 use serde::{Deserialize, Serialize};
+pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};
 
 /// The prefix of a note that contradicts a claim of the document.
@@ -170,6 +172,9 @@ pub struct Verdict {
     /// What no scenario reports: the findings of `check`, and crashes behind another fault.
     #[serde(skip)]
     pub(crate) other_findings: Vec<Reported>,
+    /// `None` unless the run is one of several shards.
+    #[serde(skip)]
+    pub(crate) shard: Option<ShardScope>,
 }
 
 /// Whether this is the id of a guarantee that `verify PATH` tests on any manifests.

@@ -281,6 +281,7 @@ impl Verdict {
     }
 
     /// The worst fate of each of these events, with the Redis that met it; an event that nobody tried was not tried.
+    /// What another shard tries is left to it.
     pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
         let all = self.survivals();
         let fate = |result: &Outcome<'_>| match result.fate {
@@ -289,11 +290,13 @@ impl Verdict {
             fate => fate,
         };
         let worst = |&event: &Event| {
-            let fates = all.iter().map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
-            let (fate, redis) = fates.max_by_key(|(fate, _)| *fate).unwrap_or((Fate::NotTried, ""));
-            (event, fate, redis.to_owned())
+            let shard = self.shard.as_ref().filter(|shard| shard.leaves_out_any(event));
+            let own = all.iter().filter(|redis| !shard.is_some_and(|shard| shard.leaves_out(redis.system, redis.redis, event)));
+            let fates = own.map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
+            let (fate, redis) = fates.max_by_key(|(fate, _)| *fate).or(shard.is_none().then_some((Fate::NotTried, "")))?;
+            Some((event, fate, redis.to_owned()))
         };
-        events.iter().map(worst).collect()
+        events.iter().filter_map(worst).collect()
     }
 }
 

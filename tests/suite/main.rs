@@ -32,6 +32,7 @@ mod registry;
 mod repository;
 mod runbook;
 mod servers;
+mod shards;
 #[path = "../support/mod.rs"]
 mod support;
 mod survival;

@@ -4,7 +4,7 @@ mod child;
 mod outcome;
 mod plan;
 
-use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, target};
+use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, shard, target};
 use crate::{
     scenario::protocol::{PROGRAM, Request, TestFilter, TestOutcome},
     verdicts::Exit,
@@ -47,6 +47,8 @@ use std::{
 ///
 /// `arguments` are those of `redis-conformance verify`, such as `&["deploy", "--require", "pod-deleted"]`.
 ///
+/// `REDIS_CONFORMANCE_SHARD=2/3` leaves only the tests of that shard, as `--shard` does.
+///
 /// With `--cli` as its first argument, the test program is the command-line program: `cargo test --test redis -- --cli verify --dry-run`.
 /// [`Steps`](crate::Steps) adds steps in Rust.
 ///
@@ -68,6 +70,8 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
 
 fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCode, Problem> {
     let has_flag = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
+    let shard = if has_flag("--shard") { None } else { shard::flag_of_variable()? };
+    let arguments = &[shard.as_deref().as_slice(), arguments].concat();
     let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
     if let Ok(Arguments { command: Command::Verify(verify), .. }) = &mut parsed {
         verify.request = Some(Request::Tests(TestFilter::Skip(Vec::new())));
@@ -77,6 +81,9 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
     let cases = verify.planned_cases(parsed)?;
     let remarks: BTreeSet<String> = cases.iter().filter(|_| !options.list).flat_map(|case| case.subject.remarks()).collect();
     remarks.iter().for_each(|remark| print_error(&format!("note: {remark}")));
+    if let Some(shard) = verify.shard.filter(|_| !options.list) {
+        print_error(&format!("note: this is shard {shard}; the tests of other shards are left out"));
+    }
     let targets = if has_flag("--target") { vec![what.place.target.as_str()] } else { target::of_cargo_test() };
     if targets.is_empty() {
         return Err(Problem::usage("pods need Linux; enable the feature docker or kind of redis-conformance"));

@@ -1,5 +1,6 @@
 //! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where such cases run; it runs no scenario.
 
+mod estimate;
 pub(crate) mod operators;
 mod sharing;
 mod starts;
@@ -14,6 +15,7 @@ use crate::{
     verdicts::survival,
 };
 use async_trait::async_trait;
+pub(crate) use estimate::expected_time;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};

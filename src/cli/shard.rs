@@ -1,0 +1,203 @@
+//! `--shard K/N`: splits the guarantees and events between several runs. It reads nothing of the machine, so all runs agree.
+
+use super::Problem;
+use crate::{
+    manifest::Roles,
+    scenario::case::{Case, VARIANT, expected_time},
+    targets::Manner,
+    verdicts::ShardScope,
+};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    env, fmt,
+    str::FromStr,
+};
+
+/// Only test programs read it. `verify` must not: `gate`, `fix` and other tests start it with their environment.
+const VARIABLE: &str = "REDIS_CONFORMANCE_SHARD";
+/// What kind runs at once on two cores. It is fixed, because the jobs of a matrix may have different machines.
+const PODS_AT_ONCE: usize = 4;
+
+/// One of several runs. Numbers begin at 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Shard {
+    number: usize,
+    count: usize,
+}
+
+impl FromStr for Shard {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let shard =
+            text.split_once('/').and_then(|(number, count)| Some(Self { number: number.parse().ok()?, count: count.parse().ok()? }));
+        shard.filter(|shard| (1..=shard.count).contains(&shard.number)).ok_or("expected K/N with K from 1 to N, such as 2/3")
+    }
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.count)
+    }
+}
+
+/// The flag that the variable of a test program stands for. An empty variable counts as unset.
+pub(super) fn flag_of_variable() -> Result<Option<String>, Problem> {
+    let Some(value) = env::var_os(VARIABLE).filter(|value| !value.is_empty()) else { return Ok(None) };
+    let shard = value.to_string_lossy().parse::<Shard>().map_err(|error| Problem::usage(format!("{VARIABLE} is {value:?}: {error}")))?;
+    Ok(Some(format!("--shard={shard}")))
+}
+
+/// What stays together: a system with one of its guarantees, or a deployment with one event.
+type Unit = (String, String);
+
+fn unit(case: &Case) -> Unit {
+    (case.subject.system.name.clone(), case.tagged_event().map_or(case.guarantee.as_str(), |event| event.name()).to_owned())
+}
+
+/// The load of the ordinary scenarios, and that of the variants. Each is balanced, because `cargo test` runs only one of the two.
+type Load = [u128; 2];
+
+/// Which units one shard has.
+pub(super) struct Split {
+    shard: Shard,
+    /// The number of each unit's shard.
+    numbers: BTreeMap<Unit, usize>,
+    /// What this run could not read. A run that can read it splits differently.
+    pub(super) unread: Option<String>,
+}
+
+impl Split {
+    /// Splits the cases that the files give, before a target or a filter of tests has a say. `None` if there are none.
+    pub(super) async fn of(shard: Shard, cases: &[Case]) -> Option<Self> {
+        let (mut loads, mut unread) = (BTreeMap::<Unit, Load>::new(), None);
+        for case in cases {
+            loads.entry(unit(case)).or_default()[usize::from(case.is_tagged(VARIANT))] += load_of(case).await;
+            let error = case.subject.manifests().await.err().filter(|error| !error.is_a_finding());
+            let untested = case.subject.untested().iter().find(|untested| case.is_generic() && !untested.needs_operator);
+            let name = untested.map(|untested| &untested.subject).or(error.map(|_| &case.subject.system.name));
+            unread = unread.or_else(|| name.map(|name| format!("{name} cannot be tested, so other shards may split differently")));
+        }
+        (!loads.is_empty()).then(|| Self { shard, numbers: assign(loads, shard.count), unread })
+    }
+
+    /// Removes the cases of the other shards, and returns them. The first shard gets the events that only an operator's objects allow.
+    pub(super) fn take_others(&self, cases: &mut Vec<Case>) -> Vec<Case> {
+        cases.extract_if(.., |case| self.numbers.get(&unit(case)).copied().unwrap_or(1) != self.shard.number).collect()
+    }
+
+    /// What the verdict must know of the cases of the `others`.
+    pub(super) async fn scope(&self, others: &[Case]) -> ShardScope {
+        let mut elsewhere = BTreeSet::new();
+        for case in others {
+            let Some(event) = case.tagged_event() else { continue };
+            let roles = case.subject.needed().await.ok().map(|(set, _)| Roles::of(&set));
+            let redis = roles.and_then(|roles| Some(roles.redis.get(case.redis.unwrap_or(0))?.server.id.workload.to_string()));
+            elsewhere.insert((case.subject.system.name.clone(), redis.unwrap_or_default(), event));
+        }
+        let is_empty = !self.numbers.values().any(|number| *number == self.shard.number);
+        ShardScope { name: self.shard.to_string(), is_empty, elsewhere }
+    }
+}
+
+/// The expected milliseconds, times the pods that the case takes of a small cluster. Never 0, so that every shard gets a unit if it can.
+async fn load_of(case: &Case) -> u128 {
+    let pods = match case.manner() {
+        Manner::Disturbs => PODS_AT_ONCE,
+        Manner::Changes if !case.is_tagged("waits") => case.subject.weight().await.min(PODS_AT_ONCE),
+        _ => 1,
+    };
+    (expected_time(case).await.as_millis() * pods as u128).max(1)
+}
+
+/// Gives each unit a shard: the longest first, each to the shard that has least of its kind of load.
+fn assign<U: Ord>(loads: BTreeMap<U, Load>, count: usize) -> BTreeMap<U, usize> {
+    let mut shards: Vec<Load> = vec![[0; 2]; count.min(loads.len())];
+    let mut units = Vec::from_iter(loads);
+    units.sort_by_key(|(_, [ordinary, variants])| Reverse(ordinary + variants));
+    let mut numbers = BTreeMap::new();
+    for (unit, [ordinary, variants]) in units {
+        let least = shards.iter_mut().zip(1..).min_by_key(|(sum, _)| (sum[0] * ordinary + sum[1] * variants, sum[0] + sum[1]));
+        if let Some((sum, number)) = least {
+            *sum = [sum[0] + ordinary, sum[1] + variants];
+            numbers.insert(unit, number);
+        }
+    }
+    numbers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{plan::spec::System, scenario::case::Subject};
+    use proptest::{collection::vec, prelude::*};
+
+    /// The names of the scenarios of each shard.
+    fn shards(planned: &[Case], found: &[Case], count: usize) -> Vec<Vec<String>> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let of_shard = |number| {
+            let mut cases = found.to_vec();
+            runtime.block_on(Split::of(Shard { number, count }, planned)).expect("cases").take_others(&mut cases);
+            cases.iter().map(|case| case.scenario.name.clone()).collect()
+        };
+        (1..=count).map(of_shard).collect()
+    }
+
+    fn case(guarantee: usize, number: usize, tag: &str) -> Case {
+        let case = Case::sample(&format!("{guarantee}.{number}"), &[tag]);
+        let subject = Subject::new(System { manifests: "nothing-to-render.yaml".into(), ..case.subject.system.clone() });
+        Case { guarantee: format!("A-{guarantee}"), subject, ..case }
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded(64))]
+
+        #[test]
+        fn each_guarantee_is_whole_in_exactly_one_shard(
+            scenarios in vec((0..12_usize, prop::sample::select(&["", "long", "shared", "waits", "disruptive", VARIANT][..])), 1..30),
+            count in 1..8_usize,
+        ) {
+            let cases: Vec<Case> = scenarios.iter().enumerate().map(|(number, (guarantee, tag))| case(*guarantee, number, tag)).collect();
+            let split = shards(&cases, &cases, count);
+            let guarantees: BTreeSet<usize> = scenarios.iter().map(|(guarantee, _)| *guarantee).collect();
+            for guarantee in &guarantees {
+                let is_its = |name: &String| name.starts_with(&format!("{guarantee}."));
+                prop_assert_eq!(split.iter().filter(|names| names.iter().any(is_its)).count(), 1);
+            }
+            prop_assert_eq!(split.concat().len(), cases.len());
+            prop_assert_eq!(split.iter().filter(|names| !names.is_empty()).count(), count.min(guarantees.len()));
+            let reversed: Vec<Case> = cases.iter().rev().cloned().collect();
+            prop_assert_eq!(shards(&reversed, &cases, count), split);
+        }
+
+        #[test]
+        fn two_shards_differ_by_at_most_the_longest_unit(times in vec(1..1000_u64, 1..40), count in 1..6_usize) {
+            let mut sums = vec![0; count];
+            for (unit, number) in assign(times.iter().map(|time| [u128::from(*time), 0]).enumerate().collect(), count) {
+                sums[number - 1] += times[unit];
+            }
+            sums.sort_unstable();
+            prop_assert!(Some(&(sums[count - 1] - sums[0])) <= times.iter().max());
+        }
+
+        #[test]
+        fn a_shard_is_read_only_if_it_is_one_of_its_count(number in 0..6_usize, count in 0..6_usize, rest in "[ x/.]?") {
+            let text = format!("{number}/{count}{rest}");
+            let is_valid = number > 0 && number <= count && rest.is_empty();
+            prop_assert_eq!(text.parse::<Shard>().ok().map(|shard| shard.to_string()), is_valid.then_some(text));
+        }
+    }
+
+    #[test]
+    fn the_first_shard_gets_what_only_the_run_finds() {
+        let cases = [case(1, 1, ""), case(2, 1, ""), case(3, 1, "")];
+        assert_eq!(shards(&cases[..2], &cases, 2), [vec!["1.1", "3.1"], vec!["2.1"]]);
+    }
+
+    #[test]
+    fn variants_do_not_unbalance_the_ordinary_scenarios() {
+        let numbers = assign(BTreeMap::from([('a', [0, 100]), ('b', [10, 0]), ('c', [10, 0])]), 2);
+        assert_ne!(numbers[&'b'], numbers[&'c']);
+    }
+}
