@@ -67,14 +67,17 @@ fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {
     assert_eq!(json!([fate, report["findings"][0]["id"]]), json!(["never-starts", "probe-kills-redis"]), "{report:#}");
 }
 
-#[test]
-fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all() {
-    let report = report(verify(0, "args: [--apendonly, 'yes']", "--jobs 1"));
+#[rstest::rstest]
+#[case::it_crashes("args: [--apendonly, 'yes']", "--jobs 1", "misspelt-setting")]
+#[ignore = "slow: waits for the end of a start"]
+#[case::it_hangs("command: [sh, -c, 'sleep 3600; exec redis-server']", "--jobs 8", "cause-unknown")]
+fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(#[case] fault: &str, #[case] jobs: &str, #[case] finding: &str) {
+    let report = report(verify(0, fault, jobs));
     let scenarios =
         || report["guarantees"].as_array().into_iter().flatten().filter_map(|guarantee| guarantee["scenarios"].as_array()).flatten();
     let deployed = scenarios().filter(|scenario| !scenario["notes"].to_string().contains("it did not start for the event")).count();
     let failed = scenarios().filter(|scenario| scenario["survival"]["fate"] == "never-starts").count();
-    assert_eq!(json!([deployed, failed, report["findings"][0]["id"]]), json!([1, 8, "misspelt-setting"]), "{report:#}");
+    assert_eq!(json!([deployed, failed, report["findings"][0]["id"]]), json!([1, 8, finding]), "{report:#}");
 }
 
 #[test]

@@ -1,31 +1,35 @@
 //! Applies what a Redis needs and hands the deployment to the engine.
 
 use crate::{
-    base::wait,
-    manifest::{Object, Roles, Workload},
+    base::{wait, wait::Poll},
+    manifest::{Object, ObjectKey, Roles, Workload, json::holds},
     scenario::{
         case::FirstStart,
-        steps::{Failure, Step, World, stage::obstacles::without_redis},
+        steps::{
+            Failure, Step, World,
+            stage::{live::pods_of, obstacles::without_redis},
+        },
     },
     survival::{
         Event,
         events::Needs,
         run::{Plan, peers, unmet_need},
     },
-    targets::Skip,
+    targets::{Skip, Target},
     verdicts::survival::Survival,
 };
-use std::{sync::Arc, time::Duration};
+use futures::FutureExt as _;
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;
 
 /// Each event deploys the pods again, so a larger workload would fill the machine.
 const MAX_PODS: u64 = 30;
-/// A crash loop or a refused login shows within this time. A start that takes longer is not awaited twice.
+/// A refused login shows within this time, also if the pods are ready.
 const HEAD_START: Duration = Duration::from_secs(10);
 
 impl World {
     pub(super) async fn deploy_needed(&mut self) -> Step {
-        let (known, lead) = self.first_start().await;
+        let (known, mut lead) = self.first_start().await;
         self.stage.take_needed().await?;
         let Some(objects) = self.objects_to_apply().await? else { return Ok(()) };
         if self.stage.case.injected().any(Event::changes_manifests) {
@@ -36,7 +40,19 @@ impl World {
             self.engine.result = Some(Survival { event, compose: self.empty_result(event, row.fate).compose, ..*row });
             return Err(Failure::violated(message).standing_at(places));
         }
-        let deployed = self.deploy(objects).await;
+        let (target, redis) = (self.stage.target().await?, self.stage.redis()?);
+        let deployed = {
+            let mut deployed = pin!(self.deploy(objects));
+            let wanted = redis.role.server.replicas.unwrap_or(1);
+            tokio::select! {
+                deployed = &mut deployed => deployed,
+                // A start that gets this far and takes longer is not awaited twice.
+                ready = pods_are_ready(target.as_ref(), &redis.workload, wanted), if lead.is_some() => {
+                    lead.take().into_iter().for_each(|mut lead| *lead = FirstStart::Done);
+                    deployed.await.and(ready)
+                }
+            }
+        };
         if let Some(mut lead) = lead {
             // Each of these changes the result after this step.
             let is_final = self.stage.doubt.is_none() && self.stage.refused.is_empty() && self.stage.limit_hit().await.is_none();
@@ -60,11 +76,8 @@ impl World {
         {
             return (FirstStart::Done, None);
         }
-        let lock = case.subject.first_start(case.redis, case.repetition).lock_owned();
-        match wait::at_most(HEAD_START, "the deployment of the first event", lock).await {
-            Some(state) => (state.clone(), matches!(*state, FirstStart::Open).then_some(state)),
-            None => (FirstStart::Done, None),
-        }
+        let state = case.subject.first_start(case.redis, case.repetition).lock_owned().await;
+        (state.clone(), matches!(*state, FirstStart::Open).then_some(state))
     }
 
     /// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
@@ -159,4 +172,14 @@ impl World {
             start_timeout: self.stage.default_timeout(),
         })
     }
+}
+
+/// Returns once the head start is over and the workload has so many ready pods, which may be never.
+async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, wanted: u64) -> Step {
+    let poll = wait::poll(Duration::from_millis(200), async || {
+        let ready = pods_of(target, workload).await?.iter().filter(|pod| holds(pod, "Ready")).count();
+        Ok(if ready as u64 >= wanted { Poll::Ready(()) } else { Poll::Pending(String::new(), Duration::ZERO) })
+    });
+    // The progress shows what the start itself waits for.
+    wait::watched(drop, wait::pause(HEAD_START).then(|()| poll)).await
 }
