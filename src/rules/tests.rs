@@ -105,6 +105,18 @@ const LOST: SymptomKind = SymptomKind::Lost { shard: 0 };
 const NOT_PROMOTED: SymptomKind = SymptomKind::NotPromoted { fault: 0 };
 
 #[rstest]
+#[case(Kind::SentinelWithoutMaster, "1", "sentinels-share-id")]
+#[case(Kind::SentinelWithoutMaster, "2", "sentinel-monitors-wrong-address")]
+#[case(Kind::ReplicaNotSynced, "1", "sentinels-share-id")]
+#[case(Kind::ReplicaNotSynced, "2", "cause-unknown")]
+fn sentinels_with_one_id_explain_a_monitored_replica(#[case] kind: Kind, #[case] other_id: &str, #[case] id: &str) {
+    let log =
+        |pod, id| json!({"pod": pod, "container": "sentinel", "lines": [format!("1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is {id}")]});
+    let changes = json!({"REDIS/state/redis": {"follows": "c", "link_up": true}, "/logs": [log("s", "1"), log("t", other_id)]});
+    assert_eq!(ids(&findings("", &changes, &[problem(kind)])), [id]);
+}
+
+#[rstest]
 #[case("data-on-temporary-volume", LOST, json!({"/shards/0/persistence/storage": "host-path", "REDIS/node": "other"}))]
 #[case("persistence-off", LOST, json!({"/shards/0/persistence/snapshots": false}))]
 #[case("snapshot-only", LOST, json!({"/event": "container-killed"}))]

@@ -23,17 +23,20 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let member = context.member().filter(|_| context.is(&[ProblemKind::SentinelWithoutPeers]))?;
-    let line = context.logs().rev().find_map(|log| log.find(Logged::SentinelId))?;
-    context
-        .observation
-        .logs
-        .iter()
-        .filter(|log| log.pod != member.pod)
-        .filter_map(|log| log.find(Logged::SentinelId))
-        .find(|other| logs::message(other) == logs::message(line))?;
-    let place = context.facts.mention(context.server(), &["myid"]);
-    Some(context.explain("the Sentinels have the same id, so they do not see each other").at(place).quote(line))
+    let view = context.view();
+    let member = if context.is(&[ProblemKind::SentinelWithoutPeers]) {
+        context.member()?
+    } else {
+        // Each of them fails over by itself, so that one names a master which another has made a replica.
+        context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced])?;
+        context.monitors().find(|(_, monitor)| view.replicas().any(|(replica, _)| monitor.names(replica)))?.0
+    };
+    let ids = || context.observation.logs.iter().filter_map(|log| Some((&log.pod, log.find(Logged::SentinelId)?)));
+    let (_, line) = ids().rfind(|(pod, _)| **pod == member.pod)?;
+    ids().find(|(pod, other)| **pod != member.pod && logs::message(other) == logs::message(line))?;
+    let server = context.facts.server_of(member);
+    let explanation = Explanation::new(server, "the Sentinels have the same id, so they do not see each other");
+    Some(explanation.at(context.facts.mention(server, &["myid"])).quote(line))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
