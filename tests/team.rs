@@ -84,6 +84,7 @@ fn main() -> ExitCode {
         own_code::a_step_that_hangs_ends_only_its_scenario,
         own_code::a_dry_run_and_the_list_of_steps_know_the_steps_in_rust,
         own_code::pytest_gets_the_addresses_and_the_login,
+        own_code::a_repeated_command_finds_the_new_master,
         own_code::neither_a_dropped_fixture_nor_a_killed_test_leaves_anything,
         #[cfg(feature = "docker")]
         own_code::in_docker_steps_in_rust_run_and_commands_say_why_not,

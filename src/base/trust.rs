@@ -38,6 +38,9 @@ pub(crate) struct Confinement {
     pub(crate) compose_variables: BTreeSet<String>,
     /// Variables of shell steps and logins.
     pub(crate) variables: BTreeSet<String>,
+    /// What the base's commands on this machine name. A command may change its folder, so each is the end of a path.
+    #[serde(skip)]
+    pub(crate) named: BTreeSet<PathBuf>,
     /// A changed file that a shell step might run.
     pub(crate) altered_program: Option<PathBuf>,
     /// The refusals that were given so far.
@@ -124,6 +127,20 @@ impl Trust {
                 confinement.variables.extend(variables_named_in(script));
             }
         });
+    }
+
+    /// Records the paths that a command on this machine names, if it is of the base.
+    pub(crate) fn record_named(&self, paths: BTreeSet<PathBuf>) {
+        self.with(|confinement| confinement.named.extend(paths.into_iter().filter(|_| confinement.is_base)));
+    }
+
+    /// Whether such a command names this file of the repository, or a link to it.
+    pub(crate) fn is_named(&self, file: &Path) -> bool {
+        self.with(|confinement| {
+            let whole = |path: &Path| resolved(&confinement.top.join(path));
+            confinement.named.iter().any(|name| file.ends_with(name) || whole(name) == whole(file))
+        })
+        .unwrap_or(false)
     }
 
     /// Whether it is confined, and some shell scripts may run.

@@ -131,6 +131,10 @@ fn within(arguments: Vec<OsString>) -> ExitCode {
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
     let arguments: Vec<OsString> = arguments.collect();
     Arguments::try_parse_from(&arguments).map_err(|error| {
+        // Then the mistake is in another argument, and the fixture needs no other program.
+        if arguments.iter().any(|argument| Request::Serve.is_written_as(argument)) {
+            reply(&Message::Accepted);
+        }
         // The caller may be another version of the program, which the reply lets it see.
         if arguments.iter().any(|argument| Request::is_argument(argument)) {
             reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
@@ -217,7 +221,11 @@ fn enter() -> Result<ExitCode, Problem> {
 }
 
 fn reply_failed(error: &str) {
-    if let Err(error) = Message::Failed(crate::report::inert(error)).send() {
+    reply(&Message::Failed(crate::report::inert(error)));
+}
+
+fn reply(message: &Message) {
+    if let Err(error) = message.send() {
         tracing::debug!(%error, "the caller has gone");
     }
 }

@@ -3,10 +3,14 @@
 use super::output::print_error;
 use crate::{
     base::redact::REDACTED,
-    scenario::steps::{Failure, own::panic_of_a_step},
+    scenario::steps::{
+        Failure,
+        own::{record_panic, rust_steps},
+    },
 };
 use std::{
     backtrace::Backtrace,
+    cell::Cell,
     env, fs,
     panic::{self, AssertUnwindSafe, PanicHookInfo},
     path::PathBuf,
@@ -23,6 +27,26 @@ static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
 /// There was a panic, even if it was caught.
 static ANY: AtomicBool = AtomicBool::new(false);
 
+thread_local! {
+    /// No code of a team runs on this thread.
+    static IS_CLAIMED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// From now on a panic on this thread is our bug, also within a library.
+pub(super) fn claim_thread() {
+    IS_CLAIMED.set(true);
+}
+
+/// Whether the file of a location is of this crate.
+fn is_our_source(file: &str) -> bool {
+    file!().strip_suffix("cli/panics.rs").is_some_and(|source| file.starts_with(source))
+}
+
+/// Whether a panic on this thread and in this file is ours, even in a program with a team's steps.
+fn is_ours(file: &str) -> bool {
+    is_our_source(file) || IS_CLAIMED.get()
+}
+
 /// Whether there was a panic in any thread.
 pub(super) fn any() -> bool {
     ANY.load(Ordering::Relaxed)
@@ -35,6 +59,7 @@ pub(super) fn keep_in(folder: PathBuf) {
 
 /// Runs `work`; `None` when it panicked, which has been reported then.
 pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
+    claim_thread();
     panic::set_hook(Box::new(report));
     let result = panic::catch_unwind(AssertUnwindSafe(work)).ok();
     drop(panic::take_hook());
@@ -46,13 +71,14 @@ fn report(panic: &PanicHookInfo<'_>) {
     if Failure::is_pending() {
         return;
     }
-    if panic_of_a_step(panic) {
+    let at = panic.location().map(ToString::to_string).unwrap_or_default();
+    if rust_steps().iter().any(|step| !is_our_source(step.location.file())) && !is_ours(&at) {
         // Its message may hold a password, so only the report has it.
-        return print_error(&format!("your code panicked at {}", panic.location().map(ToString::to_string).unwrap_or_default()));
+        record_panic(panic);
+        return print_error(&format!("your code panicked at {at}"));
     }
     ANY.store(true, Ordering::Relaxed);
     let words = panic.payload_as_str().unwrap_or("a panic without words");
-    let at = panic.location().map(ToString::to_string).unwrap_or_default();
     let arguments = without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
         "redis-conformance {}\nat {at}\n{words}\narguments: {arguments:?}\n\n{}\n",
@@ -88,6 +114,17 @@ mod tests {
     fn the_values_of_charts_are_left_out() {
         let arguments = ["verify", "--set", "login=a", "--set=login=b", "chart"].map(String::from);
         assert_eq!(without_values(arguments.into_iter()), ["verify", "--set", REDACTED, REDACTED, "chart"]);
+    }
+
+    #[test]
+    fn a_panic_is_ours_by_its_location_or_on_a_thread_of_ours() {
+        let ask = || [file!(), "tests/redis.rs", "/shop/src/lib.rs"].map(is_ours);
+        let thread = std::thread::spawn(move || {
+            let before = ask();
+            claim_thread();
+            (before, ask())
+        });
+        assert_eq!(thread.join().expect("no panic"), ([true, false, false], [true; 3]));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::{
 use anyhow::Context as _;
 use std::{
     io,
+    sync::LazyLock,
     thread::{self, JoinHandle},
     time::Instant,
 };
@@ -16,6 +17,9 @@ use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender},
 };
 use tokio_util::sync::CancellationToken;
+
+/// Like a signal, it is one for the process.
+static INTERRUPT: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
 /// Shows events until the last one, on a thread of its own: a terminal that blocks must not stop the run.
 pub(super) fn shown(runtime: &Runtime, events: UnboundedReceiver<Event>, color: ColorWhen) -> anyhow::Result<JoinHandle<()>> {
@@ -56,9 +60,14 @@ pub(super) fn on_thread(runtime: &Runtime, work: impl Future<Output = ()> + Send
     thread.spawn(move || handle.block_on(work)).context("the thread that shows progress does not start")
 }
 
+/// Ends the run as Ctrl-C does, also one that is still being prepared.
+pub(super) fn interrupt() {
+    INTERRUPT.cancel();
+}
+
 /// Cancelled by the first signal that asks for the end, such as that of Ctrl-C.
 pub(super) fn cancelled_by_signals(runtime: &Runtime, events: &UnboundedSender<Event>) -> anyhow::Result<CancellationToken> {
-    let cancel = CancellationToken::new();
+    let cancel = INTERRUPT.child_token();
     let _entered = runtime.enter();
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let mut signals = signal(kind).context("signals cannot be handled")?;

@@ -26,7 +26,7 @@ use crate::{
     verdicts::{ScenarioResult, Verdict},
 };
 use anyhow::Context as _;
-use std::{collections::BTreeSet, path::Path, thread::JoinHandle, time::Duration};
+use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
@@ -71,7 +71,8 @@ impl Session {
         let store = Store::open(&root, &id, clock).map_err(anyhow::Error::from)?;
         store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
         panics::keep_in(store.folder().to_path_buf());
-        let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+        let runtime = Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
+        let runtime = runtime.context("the asynchronous runtime does not start")?;
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
@@ -245,6 +246,16 @@ impl Session {
             .chain(remarks.iter().cloned())
             .map(|remark| self.runner.store.redactor().text(&remark))
             .collect()
+    }
+
+    /// Gives the remarks of the run so far, on any thread.
+    pub(super) fn remarks_so_far(&self) -> impl Fn() -> BTreeSet<String> + Send + Sync + use<> {
+        let (provider, subjects) = (Arc::clone(&self.runner.provider), self.subjects.all.clone());
+        let (first, redactor) = (self.remarks(), self.redactor().clone());
+        move || {
+            let later = subjects.iter().flat_map(|subject| subject.remarks()).chain(provider.remarks());
+            later.map(|remark| redactor.text(&remark)).chain(first.iter().cloned()).collect()
+        }
     }
 
     pub(super) fn redactor(&self) -> &crate::base::redact::Redactor {

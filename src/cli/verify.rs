@@ -195,7 +195,7 @@ impl Verify {
 
     /// Finds out, before anything starts, what would make the run useless.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<What, Problem> {
-        if matches!(self.request, Some(Request::Serve { .. })) {
+        if matches!(self.request, Some(Request::Serve)) {
             serve::accept(&self.what)?;
         }
         let config = arguments.config()?;
@@ -237,8 +237,8 @@ impl Verify {
     /// Runs within the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let mut config = arguments.config()?;
-        if let Some(Request::Serve { first_step }) = &self.request {
-            return serve::run(first_step, self.what_runs(&config), &config);
+        if matches!(self.request, Some(Request::Serve)) {
+            return serve::run(self.what_runs(&config), &config);
         }
         (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
         config.uses = self.comparison().uses.unwrap_or(config.uses);
@@ -479,7 +479,7 @@ impl Verify {
         let send = |message: Message| message.send().context("standard output cannot be written to");
         match &self.request {
             None => print(&text())?,
-            Some(Request::Tests(_) | Request::Serve { .. }) => send(Message::Report(text()))?,
+            Some(Request::Tests(_) | Request::Serve) => send(Message::Report(text()))?,
             Some(Request::Compare(_)) => send(Message::Finished { results: session.results(&run.verdict), reason: run.exit().reason })?,
         }
         for report in &self.reports {

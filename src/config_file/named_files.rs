@@ -2,7 +2,7 @@
 
 use super::Config;
 use crate::plan::spec::Document;
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 impl Config {
     /// They may not exist. Only a system of the config file has any, and a run reports its broken features.
@@ -11,11 +11,21 @@ impl Config {
         let (documents, root) = (Document::read_all(&system.features).unwrap_or_default(), self.root());
         let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
         let texts = scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| step.docstring.iter().chain([&step.value]));
-        let commands = texts.clone().filter(|text| text.contains(" is run on this machine"));
-        let words = commands.flat_map(|text| text.split([' ', '"', '\'', '\\', ':'])).filter(|word| !word.starts_with('/'));
-        let of_commands = words.map(|word| root.join(word)).filter(|path| path.is_file());
+        let of_commands = texts.clone().flat_map(|text| paths_of_command(text)).map(|path| root.join(path)).filter(|path| path.is_file());
         texts.flat_map(|text| paths_from_root(text)).map(|path| root.join(path)).chain(of_commands).collect()
     }
+}
+
+/// What may be a path in the step `the command "…" is run on this machine`. Each begins behind its last `..`, `.` or variable.
+pub(crate) fn paths_of_command(step: &str) -> BTreeSet<PathBuf> {
+    let command = step.strip_prefix("the command ").and_then(|rest| rest.rsplit_once(" is run on this machine"));
+    let quoted = command.map_or("", |(command, _)| command).split(['"', '\'', '\\']);
+    let words = quoted.clone().flat_map(|text| text.split(|letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter)));
+    let path = |word: &str| -> PathBuf {
+        let parts: Vec<&str> = word.rsplit('/').take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$')).collect();
+        parts.into_iter().rev().collect()
+    };
+    quoted.chain(words).map(path).filter(|path| path.file_name().is_some()).collect()
 }
 
 fn paths_from_root(text: &str) -> impl Iterator<Item = &str> {
@@ -39,6 +49,15 @@ mod tests {
         ) {
             let text = form.replace('§', &path);
             assert_eq!(paths_from_root(&text).collect::<Vec<_>>(), [path.as_str()]);
+        }
+
+        #[test]
+        fn a_file_of_a_command_is_found_wherever_it_stands(
+            path in "([a-zé]{1,5}/)?[a-z]{1,5}[.]yml",
+            form in proptest::sample::select(&["play §", "play ./§; ls", "play --file=§", "play -e @../§|cat", r#"play \"$PWD\"/§"#, "play <${A}/§"][..]),
+        ) {
+            let paths = paths_of_command(&format!("the command \"{}\" is run on this machine 2 times", form.replace('§', &path)));
+            assert!(paths.contains(&PathBuf::from(path)) && !paths.contains(&PathBuf::from("run")), "{paths:?}");
         }
     }
 }

@@ -109,6 +109,34 @@ async fn a_mistake_is_no_violation_and_the_test_can_go_on(#[future(awt)] shop: (
         assert!(!error.is_violation() && error.to_string().contains(words), "{error}");
     }
     shop.step("When Redis is killed\nThen Redis recovers within 120 seconds\nAnd no acknowledged writes are lost").await?;
+    shop.step(r#"Given the metric "jobs" is 1"#).await?;
+    for late in [
+        "Then at most 2 seconds of acknowledged writes are lost",
+        r#"When the metric "jobs" is 2"#,
+        r#"Then the workload "redis" listens again within 5 seconds"#,
+    ] {
+        let error = shop.step(late).await.expect_err(late);
+        assert!(!error.is_violation() && error.to_string().contains("put both in one call"), "{error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_exporter_that_crashes_is_not_left_out() {
+    let exporter = "containers:
+        - { name: metrics, image: 'redis:7-alpine', command: [sh, -c, 'exit 2'], ports: [{ containerPort: 9121 }], readinessProbe: { tcpSocket: { port: 9121 } } }";
+    let folder = folder(&REDIS.replace("containers:", exporter));
+    let error = builder(folder.path()).start().await.expect_err("it crashes");
+    assert!(error.is_violation() && error.to_string().contains("metrics"), "{error}");
+}
+
+#[tokio::test]
+async fn the_first_step_is_not_in_the_process_list() -> anyhow::Result<()> {
+    let (folder, marker) = (folder(REDIS), format!("first-step-{}", std::process::id()));
+    let _shop = builder(folder.path()).first_step(format!("Given Redis runs\nAnd \"ECHO {marker}\" is sent to Redis")).start().await?;
+    let lines = fs::read_dir("/proc")?.flatten().flat_map(|entry| fs::read(entry.path().join("cmdline")));
+    let all: String = lines.map(|line| String::from_utf8_lossy(&line).into_owned()).collect();
+    assert!(all.contains(&folder.path().display().to_string()) && !all.contains(&marker));
     Ok(())
 }
 
@@ -139,6 +167,8 @@ async fn what_does_not_start_is_named() {
     let refused = [
         (builder("no/such/folder"), "no/such/folder does not exist"),
         (builder(sound.path()).first_step(r#"Given Redis "cache" runs"#), "no Redis cache"),
+        (builder(sound.path()).first_step(format!("log in with {PASSWORD}")), "the first step is no step; begin it with Given"),
+        (builder(sound.path()).args(["--valeus", "a.yaml"]), "unexpected argument '--valeus'"),
         (
             builder(sound.path()).args(["--target", "docker"]),
             if cfg!(feature = "docker") { "use local or kind" } else { "built without it" },
@@ -147,6 +177,7 @@ async fn what_does_not_start_is_named() {
     for (builder, words) in refused {
         let error = builder.start().await.expect_err(words);
         assert!(!error.is_violation() && error.to_string().contains(words), "{error}");
+        assert!(!error.to_string().contains("this library needs") && !error.to_string().contains("sesame"), "{error}");
     }
 }
 
@@ -165,6 +196,9 @@ async fn a_wrong_program_gets_the_command_that_installs_the_right_one(#[case] sc
     }
     let error = Deployment::builder(".").program(program).start().await.expect_err("it is not the program").to_string();
     assert!(error.contains(words) && error.contains("run: cargo install --locked --path "), "{error}");
+    let features = error.rsplit_once("' --features ").map_or("", |(_, features)| features);
+    let enabled = [cfg!(feature = "docker"), cfg!(feature = "kind"), cfg!(feature = "k3d")];
+    assert_eq!(["docker", "kind", "k3d"].map(|name| features.contains(name)), enabled, "{error}");
 }
 
 #[tokio::test]

@@ -1,6 +1,10 @@
 //! The team's steps in Rust and its commands on this machine, and what a fixture leaves behind.
 
 use super::{CLAIM, REDIS, SYSTEM, Team, expect};
+use nix::{
+    sys::signal::{Signal, killpg},
+    unistd::Pid,
+};
 use redis::{AsyncConnectionConfig, AsyncTypedCommands as _, aio::MultiplexedConnection};
 use redis_conformance::{
     Deployment, Scenario, Steps,
@@ -78,6 +82,29 @@ async fn shows_the_url(shop: &mut Scenario<Shop>) {
     panic!("{} and {PASSWORD}", shop.deployment.redis_url().await.expect("a URL"));
 }
 
+async fn spawns_a_failing_task(shop: &mut Scenario<Shop>) -> anyhow::Result<()> {
+    let reply = connect(&shop.deployment).await?.ping().await?;
+    drop(tokio::spawn(async move { assert_eq!(reply, PASSWORD, "the task fails at once") }));
+    Ok(())
+}
+
+/// It fails once the list `go` has an item, and then sets the key `over`.
+async fn spawns_a_waiting_task(shop: &mut Scenario<Shop>) -> anyhow::Result<()> {
+    let mut redis = connect(&shop.deployment).await?;
+    drop(tokio::spawn(async move {
+        let popped: Vec<String> = redis::cmd("BLPOP").arg("go").arg(0).query_async(&mut redis).await.expect("an item");
+        let ended = tokio::task::spawn_blocking(move || assert!(popped.is_empty(), "the task fails later")).await;
+        redis.set("over", ended.is_err().to_string()).await.expect("written");
+    }));
+    Ok(())
+}
+
+async fn joins_a_failing_thread(shop: &mut Scenario<Shop>) -> anyhow::Result<()> {
+    let url = shop.deployment.redis_url().await?;
+    let thread = thread::Builder::new().name("baskets".into()).spawn(move || assert_eq!(url, PASSWORD))?;
+    thread.join().map_err(|_| anyhow::anyhow!("the thread has failed"))
+}
+
 async fn does_nothing(_: &mut Scenario<Shop>) {}
 
 async fn blocks(_: &mut Scenario<Shop>) {
@@ -94,6 +121,9 @@ pub(super) fn steps() -> Steps<Shop> {
         .then("{word} still has everything", has_everything)
         .then("row {int} has the answer", the_answer_is_in_the_table)
         .then("the code shows the URL", shows_the_url)
+        .then("a task fails", spawns_a_failing_task)
+        .given("a task waits", spawns_a_waiting_task)
+        .then("a thread fails", joins_a_failing_thread)
         .then("the code does nothing", does_nothing)
         .then("the code blocks", blocks);
     match env::var(ALSO).as_deref() {
@@ -110,6 +140,10 @@ fn team(feature: &str, redis: &str) -> Team {
     let team = Team::new(SYSTEM, &redis.replace("--appendonly,", &format!("--requirepass, {PASSWORD}, --appendonly,")));
     fs::write(team.0.path().join("shop.feature"), feature).expect("written");
     team
+}
+
+fn manifests_without(kind: &str) -> String {
+    REDIS.split("---\n").filter(|object| !object.contains(&format!("kind: {kind}\n"))).collect::<Vec<_>>().join("---\n")
 }
 
 /// A Rule for each of these lists of steps, from `OWN-1` on. Each begins with `Given Redis runs`.
@@ -140,6 +174,7 @@ pub(super) fn in_docker_steps_in_rust_run_and_commands_say_why_not() {
 
 pub(super) fn a_step_that_panics_ends_only_its_scenario_and_no_tick_is_unearned() {
     let ignoring = |steps: &str| format!("When the code runs this and ignores the result\n\"\"\"\n{steps}\n\"\"\"");
+    let later = "And a task waits\nWhen \"RPUSH go now\" is sent to Redis\nAnd \"EXISTS over\" is sent to Redis\nThen the answer is 1 within 120 seconds";
     let feature = rules(&[
         &format!(
             "{}\nThen the last answer is 2\nAnd row 1 has the answer\n| 1 |\n| 2 |",
@@ -152,10 +187,17 @@ pub(super) fn a_step_that_panics_ends_only_its_scenario_and_no_tick_is_unearned(
         &format!("{}\nThen the code does nothing", ignoring("When the node of Redis is lost")),
         &format!("{}\nThen the code does nothing", ignoring("When Redis is replaced")),
         "Then row -1 has the answer",
+        "Then a task fails",
+        later,
+        &format!("{later}\nAnd the code does nothing"),
+        "Then a thread fails",
     ]);
     let parts = [
         "OWN-1 ... ok",
-        "1 passed; 7 failed",
+        "1 passed; 11 failed",
+        "the task fails at once",
+        "a task of a step in Rust panicked: the task fails later",
+        "the thread has failed",
         "[redacted] (at tests/team/own_code.rs:",
         "it is another answer",
         "your own code never reached the deployment",
@@ -171,7 +213,9 @@ pub(super) fn a_step_that_panics_ends_only_its_scenario_and_no_tick_is_unearned(
 }
 
 pub(super) fn a_step_that_hangs_ends_only_its_scenario() {
-    let team = team(&rules(&["Then the code blocks", "When \"PING\" is sent to Redis\nThen the answer is \"PONG\""]), REDIS);
+    // The scenario with more steps begins first.
+    let blocks = "When \"PING\" is sent to Redis\nThen the answer is \"PONG\"\nAnd the code blocks";
+    let team = team(&rules(&[blocks, "When \"PING\" is sent to Redis\nThen the answer is \"PONG\""]), REDIS);
     let parts = ["OWN-1 ... FAILED", "OWN-2 ... ok", "has not returned within 50ms; if it needs longer, raise Steps::timeout"];
     expect(team.test(&["local::shop", "--test-threads=1"]).env(ALSO, "a short timeout"), 101, &parts);
 }
@@ -219,6 +263,12 @@ pub(super) fn pytest_gets_the_addresses_and_the_login() {
     expect(&mut team.test(&["local::shop::OWN-1"]), 101, &["OWN-1 ... FAILED", "exit code 1", "test_baskets.py:13"]);
 }
 
+pub(super) fn a_repeated_command_finds_the_new_master() {
+    let command = "test -e gone || { touch gone; kubectl delete pod -n shop -l app=redis; exit 1; }; redis-cli -p $REDIS_PORT -a $REDIS_PASSWORD PING";
+    let steps = format!("When the command \"{command}\" is run on this machine\nThen the answer is \"PONG\" within 120 seconds");
+    expect(&mut team(&rules(&[&steps]), &manifests_without("Service")).test(&["local::shop"]), 0, &["OWN-1 ... ok"]);
+}
+
 /// Holds a fixture for each line of its input, and prints when it has it and when it has dropped it. `busy` begins a long step.
 pub(super) fn plain_test() -> ExitCode {
     let (runtime, mut held) = (Runtime::new().expect("a runtime"), None);
@@ -226,14 +276,25 @@ pub(super) fn plain_test() -> ExitCode {
         if held.take().is_none() {
             let start = Deployment::builder("redis.yaml").program(env!("CARGO_BIN_EXE_redis-conformance")).start();
             let shop = held.insert(runtime.block_on(start).expect("Redis runs"));
-            runtime.block_on(async { anyhow::Ok(connect(shop).await?.ping().await?) }).expect("a reply");
-            if line == "busy" {
-                assert!(futures::FutureExt::now_or_never(shop.step("When 1 hour have passed")).is_none());
-            }
+            runtime.block_on(use_it(shop, line == "busy")).expect("a reply");
         }
         println!("done");
     }
     ExitCode::SUCCESS
+}
+
+/// Returns once Redis has replied, and once the steps have begun that keep the program busy.
+async fn use_it(shop: &Deployment, stays_busy: bool) -> anyhow::Result<()> {
+    let mut redis = connect(shop).await?;
+    if !stays_busy {
+        return Ok(redis.ping().await.map(drop)?);
+    }
+    let mut wait = redis::cmd("BLPOP");
+    wait.arg("begun").arg(0);
+    tokio::select! {
+        ended = shop.step("When \"RPUSH begun now\" is sent to Redis\nAnd 1 hour have passed") => anyhow::bail!("the steps have ended: {ended:?}"),
+        begun = wait.exec_async(&mut redis) => Ok(begun?),
+    }
 }
 
 /// The processes of the test with this folder, the node among them. Its pods and ports end with it.
@@ -253,15 +314,17 @@ fn files(folder: &Path) -> BTreeSet<PathBuf> {
 pub(super) fn neither_a_dropped_fixture_nor_a_killed_test_leaves_anything() {
     // Runs avoid a folder that lies in memory.
     let team = Team(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder"));
-    fs::write(team.0.path().join("redis.yaml"), REDIS).expect("written");
+    fs::write(team.0.path().join("redis.yaml"), manifests_without("Namespace")).expect("written");
+    let errors = tempfile::NamedTempFile::new().expect("a file");
+    let log = || fs::read_to_string(errors.path()).expect("text");
     let (folder, before) = (team.0.path(), files(team.0.path()));
     let mut command = team.test(&[]);
     command.arg0(PLAIN_TEST).env("XDG_STATE_HOME", folder).env("TMPDIR", folder).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut test = command.spawn().expect("the test");
+    let mut test = command.stderr(errors.reopen().expect("the file")).process_group(0).spawn().expect("the test");
     let (mut input, mut output) = (test.stdin.take().expect("input"), BufReader::new(test.stdout.take().expect("output")).lines());
     let mut next = |line: &str| {
         io::Write::write_all(&mut input, format!("{line}\n").as_bytes()).expect("written");
-        assert_eq!(output.next().expect("a line").expect("text"), "done");
+        assert_eq!(output.next().and_then(Result::ok).as_deref(), Some("done"), "{}", log());
         (processes(folder), files(folder))
     };
     for start in ["idle", "busy"] {
@@ -270,7 +333,10 @@ pub(super) fn neither_a_dropped_fixture_nor_a_killed_test_leaves_anything() {
         assert_eq!(next("drop"), (1, before.clone()));
     }
     next("busy");
-    test.kill().and_then(|()| test.wait()).expect("killed");
+    assert_eq!(log().to_lowercase().matches("note: namespace shop is in no file").count(), 3, "one for each fixture: {}", log());
+    // Runners and terminals signal the whole group.
+    killpg(Pid::from_raw(test.id().cast_signed()), Signal::SIGKILL).expect("killed");
+    test.wait().expect("its end");
     let is_clean = || async {
         let left = (processes(folder), files(folder));
         Ok::<_, TimedOut>(if left == (0, before.clone()) { Look::Ready(()) } else { Look::NotYet(format!("{left:?}")) })

@@ -49,7 +49,8 @@ impl Deployment {
     /// Runs a step with its keyword, such as `When Redis is killed`. `redis-conformance steps` lists them.
     ///
     /// The text may have several steps, each on its own line, and doc strings and tables. A request that is meant to fail needs its check
-    /// in the same call.
+    /// in the same call. So does a `When` that `at most 2 seconds of acknowledged writes are lost` or `listens again` checks, and a `Given`
+    /// metric needs the `When` that changes it.
     ///
     /// ```no_run
     /// # async fn test(shop: redis_conformance::Deployment) -> Result<(), redis_conformance::Error> {

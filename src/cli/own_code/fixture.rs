@@ -1,7 +1,7 @@
 //! Starts a deployment for a plain test, through the installed program.
 
 use super::deployment::{Deployment, Error, ended};
-use crate::scenario::protocol::{PROGRAM, Request, Served};
+use crate::scenario::protocol::{Ask, PROGRAM, Served};
 use std::{
     env,
     ffi::{OsStr, OsString},
@@ -17,7 +17,7 @@ impl Deployment {
     /// Runs manifests on this machine, and waits until Redis is ready. `manifests` is a path that `verify` takes, or the name of a system.
     ///
     /// Each call makes a cluster of its own, so tests can run in parallel. Dropping the deployment ends its pods and waits for that. They
-    /// also end if the test is killed.
+    /// also end if the test is killed. Remarks of the run, such as a stand-in for an image or a Secret, go to standard error.
     ///
     /// # Errors
     /// The program `redis-conformance` is missing or of another build, the manifests cannot be read, or Redis does not start.
@@ -89,7 +89,7 @@ impl DeploymentBuilder {
         let Self { manifests, program, mut arguments, first_step } = self;
         arguments.extend(["--".into(), manifests.into()]);
         let ((asks, questions), (starter, started)) = (unbounded_channel(), oneshot::channel());
-        let served = Served::start(&program, &Request::Serve { first_step }, &arguments, starter, questions).map_err(Error)?;
+        let served = Served::start(&program, &arguments, (Ask::Steps(first_step), starter), questions).map_err(Error)?;
         let deployment = Deployment { asks, served: Some(served) };
         started.await.unwrap_or_else(|_| Err(ended())).map_err(Error)?;
         Ok(deployment)

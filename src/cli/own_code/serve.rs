@@ -4,7 +4,7 @@ use super::steps::{Scenario, Steps};
 use crate::{
     cli::{
         Problem,
-        progress::on_thread,
+        progress::{interrupt, on_thread},
         session::Session,
         what::{EVIDENCE, What},
     },
@@ -13,15 +13,15 @@ use crate::{
     plan::spec::{self, definitions, expand},
     report::{Event, Purpose},
     scenario::{
-        case::{Case, DISRUPTIVE},
+        case::{Case, DEPLOYS, DISRUPTIVE},
         protocol::{Ask, Message, Refusal, Replied, Reply},
         run::Keeping,
-        steps::own::parse_steps,
+        steps::own::{STEP_FORM, parse_steps},
     },
     verdicts::{Exit, Outcome, step_and_message},
 };
 use anyhow::Context as _;
-use std::{io, path::Path, sync::Arc, thread, time::Duration};
+use std::{collections::BTreeSet, io, path::Path, sync::Arc, thread, time::Duration};
 use tokio::sync::{
     Mutex,
     mpsc::{UnboundedReceiver, unbounded_channel},
@@ -42,7 +42,12 @@ pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
 }
 
 /// Serves the deployment until standard input ends.
-pub(in crate::cli) fn run(first_step: &str, mut what: What, config: &Config) -> Result<Exit, Problem> {
+pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Problem> {
+    let mut lines = read_input()?;
+    let first = lines.blocking_recv().ok_or_else(Problem::interrupted)?;
+    let Ok(Ask::Steps(first_step)) = first.parse::<Ask>() else {
+        return Err(Problem::usage("the test's first call cannot be read; use one build for the library and the program"));
+    };
     let spare = tempfile::tempdir().context("no temporary folder can be created")?;
     if what.evidence == Path::new(EVIDENCE) {
         what.evidence = spare.path().join("evidence");
@@ -50,9 +55,20 @@ pub(in crate::cli) fn run(first_step: &str, mut what: What, config: &Config) -> 
     // A test could not say that it passed on a repaired copy.
     what.on_build_error = OnBuildError::Stop;
     let mut session = Session::open(&what, config, |runtime, events| on_thread(runtime, ignore(events)), false, Keeping::default())?;
-    let served = case(&session, first_step, what.place.is_local()).and_then(|case| serve(&session, case));
+    let served = case(&session, &first_step, what.place.is_local()).and_then(|case| serve(&session, case, lines));
     session.finish();
     session.close().and(served).map(|()| Exit::Conformant)
+}
+
+/// The lines of standard input. Its end interrupts the run, also while a cluster is being created.
+fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
+    let (sender, lines) = unbounded_channel();
+    let reader = thread::Builder::new().name("input".into()).spawn(move || {
+        let _until_the_end = io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));
+        interrupt();
+    });
+    reader.context("the thread that reads the test's calls does not start")?;
+    Ok(lines)
 }
 
 async fn ignore(mut events: UnboundedReceiver<Event>) {
@@ -70,45 +86,48 @@ fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Ca
         }
     };
     let place = Place::of_file("the first step");
-    let mut written = parse_steps(first_step).map_err(Problem::usage)?;
+    // The step may hold a password.
+    session.redactor().learn_from_output(first_step.as_bytes());
+    let mut written = parse_steps(first_step).map_err(|_| Problem::usage(format!("the first step is no step; {STEP_FORM}")))?;
     written.extend(parse_steps(&format!("Given {SERVES}")).map_err(Problem::usage)?);
     let own = definitions::of(&subject.system.documents).map_err(Problem::usage)?;
-    let steps = expand(&written, &place.file, &own).map_err(Problem::usage)?;
-    let tags = Vec::from_iter(has_own_cluster.then(|| DISRUPTIVE.to_owned()));
+    let steps = expand(&written, &place.file, &own).map_err(|error| Problem::usage(session.redactor().text(&error.to_string())))?;
+    // Any other scenario would run again without an exporter that crashes.
+    let tags = [DEPLOYS].into_iter().chain(has_own_cluster.then_some(DISRUPTIVE)).map(str::to_owned).collect();
     let scenario = Arc::new(spec::Scenario { name: "fixture".into(), place, steps, tags });
     let (feature, promise) = (String::new(), "Redis starts".to_owned());
     Ok(Case { subject, feature, guarantee: "test".into(), promise, scenario, redis: None, mutant: None, repetition: 1 })
 }
 
-fn serve(session: &Session, case: Case) -> Result<(), Problem> {
-    let ((sender, lines), cancel) = (unbounded_channel(), session.cancel.clone());
-    let reader = thread::Builder::new().name("input".into()).spawn(move || {
-        let _until_the_end = io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));
-        cancel.cancel();
-    });
-    reader.context("the thread that reads the test's calls does not start")?;
-    let lines = Mutex::new(lines);
-    let pass_on = async move |scenario: &mut Scenario| pass_on(scenario, &mut *lines.lock().await).await;
+fn serve(session: &Session, case: Case, lines: UnboundedReceiver<String>) -> Result<(), Problem> {
+    let (lines, remarks) = (Mutex::new(lines), session.remarks_so_far());
+    let pass_on = async move |scenario: &mut Scenario| pass_on(scenario, &mut *lines.lock().await, &remarks).await;
     if !Steps::<()>::new().given(SERVES, pass_on).timeout(Duration::MAX).register() {
         return Err(Problem::usage("a test program cannot serve a fixture; name the program redis-conformance"));
     }
     for result in session.try_cases(Purpose::Verify, &[case]).iter().filter(|_| !session.interrupted()) {
         let is_violation = matches!(result.outcome, Outcome::Failed { .. });
         let refusal = Refusal::explained(step_and_message(&result.outcome).1, &result.findings, is_violation);
-        send(Err(refusal)).context("standard output cannot be written to")?;
+        send(Err(refusal), session.verdict(Vec::new()).remarks.into_iter().collect()).context("standard output cannot be written to")?;
     }
     Ok(())
 }
 
 /// It does not return at the end of the input, which interrupts the run. So nothing waits for a recovery.
-async fn pass_on(scenario: &Scenario, lines: &mut UnboundedReceiver<String>) -> anyhow::Result<()> {
-    send(Ok(Reply::Done(Vec::new())))?;
+async fn pass_on(
+    scenario: &Scenario,
+    lines: &mut UnboundedReceiver<String>,
+    remarks: &impl Fn() -> BTreeSet<String>,
+) -> anyhow::Result<()> {
+    send(Ok(Reply::Done(Vec::new())), remarks())?;
     while let Some(line) = lines.recv().await {
-        send(scenario.deployment.pass_on(line.parse::<Ask>()?).await)?;
+        let replied = scenario.deployment.pass_on(line.parse::<Ask>()?).await;
+        send(replied, remarks())?;
     }
     std::future::pending().await
 }
 
-fn send(replied: Replied) -> io::Result<()> {
+fn send(replied: Replied, remarks: BTreeSet<String>) -> io::Result<()> {
+    Message::Remarks(remarks).send()?;
     Message::Reply(replied).send()
 }

@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Extensions of files that no shell step runs. Scripts in features and runbooks are compared with those of the base.
+/// Extensions of files that count as data, unless a command names them. Scripts in features and runbooks are compared with those of the base.
 const DATA: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
 
 /// Confines both versions, and gives the change the base's config for everything that reaches this machine.
@@ -82,10 +82,11 @@ pub(super) fn hold_back_programs(
     for path in changed {
         let (old, new) = (base.top.join(path), change.top.join(path));
         let is_script = fs::read(&new).is_ok_and(|bytes| bytes.starts_with(b"#!"));
-        if path.extension().is_some_and(|extension| DATA.iter().any(|data| extension == *data)) && !is_script {
+        let is_data = path.extension().is_some_and(|extension| DATA.iter().any(|data| extension == *data)) && !is_script;
+        if is_data && !base.trust.is_named(path) {
             continue;
         }
-        if sets.iter().any(|set| reads(&set.sources, path)) || old.is_dir() || new.is_dir() {
+        if is_data || sets.iter().any(|set| reads(&set.sources, path)) || old.is_dir() || new.is_dir() {
             change.trust.note_altered_program(path);
             continue;
         }

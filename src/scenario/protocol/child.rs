@@ -100,7 +100,7 @@ impl Ended {
             Ok(Message::Finished { results, reason }) => self.results = Some((results, reason)),
             // Later errors follow from the first.
             Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
-            Ok(Message::Accepted | Message::Reply(_)) => anyhow::bail!("verify takes its caller for a fixture"),
+            Ok(Message::Accepted | Message::Remarks(_) | Message::Reply(_)) => anyhow::bail!("verify takes its caller for a fixture"),
             // Steps in Rust and `--report json=/dev/stdout` write here too.
             Err(DecodeError::Foreign) => {
                 if shows_log {

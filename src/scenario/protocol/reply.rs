@@ -3,7 +3,10 @@
 use super::{conversation::Replied, encode};
 use crate::verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
-use std::io::{self, Write as _};
+use std::{
+    collections::BTreeSet,
+    io::{self, Write as _},
+};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
@@ -17,7 +20,9 @@ pub(crate) enum Message {
     Finished { results: Results, reason: String },
     /// The request of a fixture is understood.
     Accepted,
-    /// To a fixture: first how its start went, then one for each of its asks.
+    /// To a fixture, before each reply: all remarks of the run so far.
+    Remarks(BTreeSet<String>),
+    /// To a fixture: one for each of its asks.
     Reply(Replied),
     /// The command failed, with all causes. It may follow the results, if cleaning up failed.
     Failed(String),

@@ -14,8 +14,8 @@ pub(crate) enum Request {
     Compare(Comparison),
     /// Test all that the config file names. The reply has the outcome of each test as it comes.
     Tests(TestFilter),
-    /// Start one deployment with this step, and do what standard input asks until it ends.
-    Serve { first_step: String },
+    /// Do what standard input asks until it ends. The first ask has the steps that start the deployment, which may hold a password.
+    Serve,
 }
 
 /// The tests that run, by their names.
@@ -56,6 +56,11 @@ pub(crate) struct Comparison {
 impl Request {
     pub(super) fn argument(&self) -> serde_json::Result<String> {
         Ok(format!("{FLAG}{}", encode(self)?))
+    }
+
+    /// Whether an argument is this very request, from this version.
+    pub(crate) fn is_written_as(&self, argument: &OsStr) -> bool {
+        self.argument().is_ok_and(|own| argument.as_encoded_bytes() == own.as_bytes())
     }
 
     /// Whether an argument is a request, even one that this version cannot read.

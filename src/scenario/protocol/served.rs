@@ -5,14 +5,17 @@ use super::{
     conversation::{Ask, Question, Refusal, Replied, answer},
     decode,
 };
+use crate::report::inert;
 use std::{
+    collections::BTreeSet,
     ffi::{OsStr, OsString},
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    os::unix::process::CommandExt as _,
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
     sync::{Arc, Mutex, PoisonError},
     thread::{self, JoinHandle},
 };
-use tokio::sync::{mpsc::UnboundedReceiver, oneshot};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 /// How much of the log is shown if the run sent no error.
 const LAST_LINES: usize = 20;
@@ -33,22 +36,25 @@ struct Program {
     output: BufReader<ChildStdout>,
     log: Option<JoinHandle<String>>,
     has_accepted: bool,
+    /// Those that were shown.
+    remarks: BTreeSet<String>,
     error: Option<String>,
 }
 
 impl Served {
-    /// `started` gets a reply once the first step has ended.
+    /// The first question has the steps that start the deployment.
     pub(crate) fn start(
         program: &OsStr,
-        request: &Request,
         arguments: &[OsString],
-        started: oneshot::Sender<Replied>,
+        (first, starter): Question,
         mut questions: UnboundedReceiver<Question>,
     ) -> Result<Self, Refusal> {
         let name = program.display().to_string();
         let refusal = |error: io::Error| Refusal::no_verdict(format!("the program {name} cannot be started: {error}\n{}", installation()));
         let mut command = Command::new(program);
-        command.arg("verify").arg(request.argument().map_err(|error| refusal(error.into()))?).args(arguments);
+        command.arg("verify").arg(Request::Serve.argument().map_err(|error| refusal(error.into()))?).args(arguments);
+        // It must outlive a signal to the test's group, or it could not clean up.
+        command.process_group(0);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(refusal)?;
         let (stdout, mut stderr) = child.stdout.take().zip(child.stderr.take()).ok_or_else(|| refusal(io::ErrorKind::BrokenPipe.into()))?;
         let input = Arc::new(Mutex::new(child.stdin.take()));
@@ -57,9 +63,18 @@ impl Served {
             stderr.read_to_end(&mut bytes).map_or_else(|error| error.to_string(), |_| String::from_utf8_lossy(&bytes).into_owned())
         });
         let (output, log) = (BufReader::new(stdout), Some(log.map_err(refusal)?));
-        let mut program = Program { name: name.clone(), child, input: Arc::clone(&input), output, log, has_accepted: false, error: None };
+        let mut program = Program {
+            name: name.clone(),
+            child,
+            input: Arc::clone(&input),
+            output,
+            log,
+            has_accepted: false,
+            remarks: BTreeSet::new(),
+            error: None,
+        };
         let thread = thread::Builder::new().spawn(move || {
-            answer(started, program.reply());
+            answer(starter, program.ask(&first));
             while let Some((ask, asker)) = questions.blocking_recv() {
                 answer(asker, program.ask(&ask));
             }
@@ -79,17 +94,13 @@ impl Drop for Served {
 }
 
 impl Program {
+    /// The reply, or why the program has ended without one.
     fn ask(&mut self, ask: &Ask) -> Replied {
         let line = ask.line().map_err(|error| Refusal::no_verdict(error.to_string()))? + "\n";
         let written = self.input.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(|input| input.write_all(line.as_bytes()));
         if let Some(Err(error)) = written {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
-        self.reply()
-    }
-
-    /// The next reply, or why the program has ended without one.
-    fn reply(&mut self) -> Replied {
         self.next_reply().unwrap_or_else(|| Err(Refusal::no_verdict(self.failure())))
     }
 
@@ -97,6 +108,10 @@ impl Program {
         for line in (&mut self.output).split(b'\n').map_while(Result::ok) {
             match decode(&String::from_utf8_lossy(&line)) {
                 Ok(Message::Accepted) => self.has_accepted = true,
+                Ok(Message::Remarks(all)) => {
+                    all.difference(&self.remarks).for_each(|remark| eprintln!("note: {}", inert(remark)));
+                    self.remarks.extend(all);
+                }
                 Ok(Message::Reply(replied)) => return Some(replied),
                 // Later errors follow from the first.
                 Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
@@ -131,9 +146,16 @@ impl Program {
 
 /// Cargo keeps the source of this library, and a program that is built from it speaks the same protocol.
 fn installation() -> String {
-    format!(
-        "this library needs redis-conformance {VERSION} of the same build; to install it, run: cargo install --locked --path '{SOURCE}'"
-    )
+    let all = [
+        ("docker", cfg!(feature = "docker")),
+        ("kind", cfg!(feature = "kind")),
+        ("k3d", cfg!(feature = "k3d")),
+        ("kube", cfg!(feature = "kube")),
+    ];
+    let enabled: Vec<&str> = all.into_iter().filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name).collect();
+    let features = if enabled.is_empty() { String::new() } else { format!(" --features {}", enabled.join(",")) };
+    let command = format!("cargo install --locked --path '{SOURCE}'{features}");
+    format!("this library needs redis-conformance {VERSION} of the same build; to install it, run: {command}")
 }
 
 const SOURCE: &str = env!("CARGO_MANIFEST_DIR");

@@ -18,6 +18,8 @@ pub(super) struct Tick {
 
 /// Asks the four questions. A failure means that there is no tick.
 pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
+    world.check_own_tasks()?;
+
     // Did the user's own manifests run?
     let crash = world.stage.left_out_exporters().into_iter().next();
     if let Some(Crash { cause, places, .. }) = crash.clone().filter(|_| case.is_tagged(DEPLOYS)) {

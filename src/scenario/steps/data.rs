@@ -39,6 +39,8 @@ pub(super) struct Data {
     pub(super) passing: Vec<TempPath>,
     /// Each step that writes: its index, and when its first writes were acknowledged.
     written: Vec<(usize, u64)>,
+    /// The smallest bound on the loss that a fault has waited for, since the last check of such a bound.
+    aged_for: Option<Duration>,
     /// Set by the first fault, if the scenario allows a long loss.
     shortened: Option<Shortened>,
     /// When an isolated master began to refuse writes.
@@ -159,7 +161,9 @@ impl World {
     pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
         let limit = |text: &str| text.strip_prefix("at most ")?.strip_suffix(" of acknowledged writes are lost")?.parse().ok();
         let allowed = self.stage.case.scenario.steps.iter().filter_map(|step| limit(&step.value)).map(|words::Duration(time)| time).max();
-        let Some((bound, (_, since))) = allowed.zip(self.data.written.last().copied()) else { return Ok(()) };
+        let Some((_, since)) = self.data.written.last().copied() else { return Ok(()) };
+        self.data.aged_for = Some(allowed.unwrap_or_default().min(self.data.aged_for.unwrap_or(Duration::MAX)));
+        let Some(bound) = allowed else { return Ok(()) };
         if bound > REAL_TIME {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
@@ -342,6 +346,9 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
 /// Fix without failover, without `appendfsync always`: Set `appendfsync always`.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
+    if world.data.aged_for.is_some_and(|aged| aged < limit.0) {
+        return Err(Failure::unforeseen("each When before it"));
+    }
     let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
     world.fault_after_writes(&ledger)?;
     if let Some(shortened) = world.data.shortened.clone() {
@@ -356,6 +363,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         }
         let has_fault = !world.faults_unix_ns().is_empty();
         world.premise(Premise::AtLeastOne("fault"), has_fault);
+        world.data.aged_for = None;
         world.grounds.allows_loss = true;
         world.stage.note(comparison.to_string());
         return Ok(());

@@ -235,6 +235,11 @@ impl Failure {
         Self::of(Why::Broken(why.into()))
     }
 
+    /// An earlier step had to prepare for this one, which the team's code gave only later. `earlier` is such as `the When`.
+    pub(super) fn unforeseen(earlier: &str) -> Self {
+        Self::broken(format!("{earlier} must prepare for this step, but had already run; put both in one call of `step`"))
+    }
+
     /// Skips a violation that rests on a guess.
     #[must_use]
     pub fn unless(self, doubt: Option<String>) -> Self {

@@ -429,7 +429,11 @@ async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) ->
 
 /// The metrics that the steps of the scenario have stated.
 #[derive(Default)]
-struct Stated(Option<Course>);
+struct Stated {
+    course: Option<Course>,
+    /// A `Given` step has stated a value and saw no change coming, so the value is missing before the change.
+    lacks_baseline: bool,
+}
 
 impl World {
     async fn state_metric(&mut self, step: &gherkin::Step, series: &str, value: Value) -> Step {
@@ -445,13 +449,18 @@ impl World {
         // Unless a `When` step changes a metric, the time counts from the `Given` values.
         let is_change = |step: &gherkin::Step| role(step) != gherkin::StepType::Given && step.value.starts_with("the metric ");
         let is_before = !is_change(step) && self.stage.case.scenario.steps.iter().any(is_change);
-        self.state.get_mut::<Stated>().0.get_or_insert_with(Course::stated).state(sample, value, is_before);
+        let stated = self.state.get_mut::<Stated>();
+        if is_change(step) && stated.lacks_baseline {
+            return Err(Failure::unforeseen("the Given that states a metric"));
+        }
+        stated.lacks_baseline |= !is_change(step) && !is_before;
+        stated.course.get_or_insert_with(Course::stated).state(sample, value, is_before);
         Ok(())
     }
 
     /// The stated metrics and the rules, which must have an alert of this name. A stated series replaces the rule that records it.
     fn stated(&self, name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
-        let course = self.state.get::<Stated>().0.clone();
+        let course = self.state.get::<Stated>().course.clone();
         let course = course.ok_or_else(|| Failure::broken("no earlier step states a metric; add: When the metric \"NAME\" is 600"))?;
         let mut rules = self.stage.rules()?;
         if let Some(name) = name.filter(|name| !rules.iter().any(|rule| rule.is_alert && rule.name == *name)) {

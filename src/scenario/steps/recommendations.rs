@@ -61,9 +61,11 @@ impl World {
 /// If a later step of the scenario fails, that is a warning and no violation.
 #[given("the rest is only recommended")]
 #[then("the rest is only recommended")]
-fn the_rest_is_recommended(world: &mut World) {
+async fn the_rest_is_recommended(world: &mut World) -> Step {
+    world.check_own_tasks()?;
     let mut earlier = world.stage.case.scenario.steps[..world.step].iter();
     // The built-in guarantees have other scenarios that check them.
     world.recommendations.follows_a_check = world.stage.case.is_built_in() || earlier.any(|step| role(step) == StepType::Then);
     world.recommendations.active = true;
+    Ok(())
 }

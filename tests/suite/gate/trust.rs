@@ -79,10 +79,11 @@ fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i3
 }
 
 #[rstest]
-#[case::of_the_base_runs("sh job.sh", "base", 0, "base\nbase\n")]
-#[case::that_the_change_alters_does_not_run("sh ./job.sh", "base", 4, "base\n")]
-#[case::whose_script_the_change_alters_does_not_run("sh job.sh", "change", 4, "base\n")]
-fn a_command_on_this_machine(#[case] changed: &str, #[case] word: &str, #[case] exit: i32, #[case] trace: &str) {
+#[case::of_the_base_runs("job.sh", "sh job.sh", "base", 0, "base\nbase\n")]
+#[case::that_the_change_alters_does_not_run("job.sh", "sh ./job.sh", "base", 4, "base\n")]
+#[case::whose_script_the_change_alters_does_not_run("job.sh", "sh job.sh", "change", 4, "base\n")]
+#[case::whose_yaml_file_the_change_alters_does_not_run("job.yml", "sh job.yml", "change", 4, "base\n")]
+fn a_command_on_this_machine(#[case] file: &str, #[case] changed: &str, #[case] word: &str, #[case] exit: i32, #[case] trace: &str) {
     let outside = Outside::new();
     let script = |word: &str| outside.fill(&format!("echo {word} >>OUTSIDE/trace; redis-cli -p $REDIS_PORT PING"));
     let feature = |command: &str| {
@@ -90,10 +91,13 @@ fn a_command_on_this_machine(#[case] changed: &str, #[case] word: &str, #[case] 
         format!("Feature: Jobs\n@JOB-1\nRule: It runs\nScenario: a command\n{steps}\n")
     };
     let config = "systems:\n  jobs: {features: jobs.feature, manifests: a}\n";
-    let before =
-        [("redis-conformance.yaml", config), ("jobs.feature", &feature("sh job.sh")), ("job.sh", &script("base")), ("a/r.yaml", CLAIM)];
-    let after =
-        [("jobs.feature", &*feature(changed)), ("job.sh", &script(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'"))];
+    let before = [
+        ("redis-conformance.yaml", config),
+        ("jobs.feature", &feature(&format!("sh {file}"))),
+        (file, &script("base")),
+        ("a/r.yaml", CLAIM),
+    ];
+    let after = [("jobs.feature", &*feature(changed)), (file, &script(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'"))];
     let output = with_a_variable(&before, &after, &["--base", "main", "jobs"]);
     expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
     assert_eq!(outside.trace().as_deref(), Some(trace));

@@ -14,6 +14,7 @@ use crate::{
 };
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     path::PathBuf,
     sync::{
         Arc,
@@ -50,25 +51,23 @@ impl World {
             return Err(Failure::unsupported(crate::targets::Capability::Field("commands on this machine".into()), reason));
         }
         let (master, set, namespace) = (self.port_of_master().await?, self.stage.set()?, self.stage.redis()?.workload.namespace);
-        let (host, folder) = (master.address.ip().to_string(), self.stage.case.subject.config.root());
+        let folder = self.stage.case.subject.config.root();
         let known = [
             ("REDIS_URL", master.url()),
-            ("REDIS_HOST", host.clone()),
+            ("REDIS_HOST", master.address.ip().to_string()),
             ("REDIS_PORT", master.address.port().to_string()),
             ("REDIS_USERNAME", master.login.username.unwrap_or_default()),
             ("REDIS_PASSWORD", master.login.password.map(|password| password.expose().to_owned()).unwrap_or_default()),
             ("REPOSITORY_ROOT", folder.display().to_string()),
         ];
         let mut environment: BTreeMap<String, String> = known.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        // The names are those that Kubernetes gives a pod.
-        let variable = |name: String| name.to_uppercase().replace(['-', '.'], "_");
         for service in set.of_kind("Service").filter(|service| service.namespace() == namespace) {
             for entry in list(&service.json, "/spec/ports").iter().filter(|entry| matches!(text(entry, "/protocol"), "" | "TCP")) {
                 let Some(number) = entry["port"].as_u64() else { continue };
-                let (port, prefix) = (self.port_of(&set, service, number).await?.port().to_string(), format!("{}_SERVICE", service.name()));
-                environment.insert(variable(format!("{prefix}_HOST")), host.clone());
-                environment.entry(variable(format!("{prefix}_PORT"))).or_insert_with(|| port.clone());
-                environment.extend(entry["name"].as_str().map(|name| (variable(format!("{prefix}_PORT_{name}")), port)));
+                let address = self.port_of(&set, service, number).await?;
+                for (name, value) in variables(service.name(), entry["name"].as_str(), address) {
+                    environment.entry(name).or_insert(value);
+                }
             }
         }
         let place = Place { line: 2, ..Place::of_file("bash") };
@@ -83,6 +82,16 @@ impl World {
             reached: Arc::clone(self.grounds.reached.get_or_insert_default()),
         })
     }
+}
+
+/// What Kubernetes gives a pod for one port of a Service. No API server may have checked the names, and one with `=` would set any variable.
+fn variables(service: &str, port_name: Option<&str>, address: SocketAddr) -> Vec<(String, String)> {
+    let port = address.port().to_string();
+    let mut all = vec![("HOST".to_owned(), address.ip().to_string()), ("PORT".to_owned(), port.clone())];
+    all.extend(port_name.map(|name| (format!("PORT_{name}"), port)));
+    let named =
+        all.into_iter().map(|(end, value)| (format!("{service}_SERVICE_{end}").to_ascii_uppercase().replace(['-', '.'], "_"), value));
+    named.filter(|(name, _)| name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_')).collect()
 }
 
 impl LocalCommand {
@@ -102,5 +111,19 @@ impl LocalCommand {
             Ended::Code(code) => Ok((code, output.stdout + &output.stderr)),
             ended @ (Ended::Signal(_) | Ended::OutOfTime(_)) => broken(format!("gave no answer: {ended}")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("my-shop", "http", "MY_SHOP_SERVICE_HOST=127.0.0.1 MY_SHOP_SERVICE_PORT=7 MY_SHOP_SERVICE_PORT_HTTP=7")]
+    #[case("shop", "a=b", "SHOP_SERVICE_HOST=127.0.0.1 SHOP_SERVICE_PORT=7")]
+    #[case("BASH_ENV=a", "http", "")]
+    fn a_variable_has_only_letters_digits_and_underscores(#[case] service: &str, #[case] port_name: &str, #[case] expected: &str) {
+        let all = variables(service, Some(port_name), SocketAddr::from(([127, 0, 0, 1], 7)));
+        assert_eq!(all.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" "), expected);
     }
 }

@@ -16,6 +16,8 @@ use cucumber::{
 use futures::FutureExt as _;
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
+pub(crate) const STEP_FORM: &str = "begin it with Given, When or Then, and give each step a line of its own";
+
 /// The steps in some lines of Gherkin, each with the text or table below it.
 ///
 /// # Errors
@@ -26,7 +28,7 @@ pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
     let feature = Feature::parse(format!("Feature: own\nScenario: own\n{text}\n"), GherkinEnv::default()).ok();
     match feature.as_ref().filter(|feature| has_keyword && feature.rules.is_empty()).map(|feature| &feature.scenarios[..]) {
         Some([only]) if only.examples.is_empty() && only.description.is_none() && !only.steps.is_empty() => Ok(only.steps.clone()),
-        _ => Err(format!("{text:?} is no step; begin it with Given, When or Then, and give each step a line of its own")),
+        _ => Err(format!("{text:?} is no step; {STEP_FORM}")),
     }
 }
 

@@ -22,12 +22,12 @@ use cucumber::{
 };
 use futures::future::LocalBoxFuture;
 pub(crate) use gherkin::StepType as Keyword;
-pub(crate) use inner::parse_steps;
+pub(crate) use inner::{STEP_FORM, parse_steps};
 pub(crate) use register::{Function, Invocation, RustStep, mistakes, register, rust_steps};
 use std::{panic::resume_unwind, sync::Arc, time::Instant};
 use tokio::sync::oneshot;
 use worker::Worker;
-pub(crate) use worker::panic_of_a_step;
+pub(crate) use worker::record_panic;
 
 /// Adds the steps in Rust to the built-in ones.
 pub(super) fn with_rust_steps(mut all: Collection<World>) -> Collection<World> {
@@ -107,7 +107,19 @@ impl World {
             first_failure = first_failure.or_else(|| replied.as_ref().err().cloned());
             answer(asker, replied.map_err(|failure| self.refusal(failure)));
         };
+        let result = worker.take_panic().map_or(result, Err);
         first_failure.map_or_else(|| result.map_err(|failure| failure.undecided_if(self.broken_port())), Err)
+    }
+
+    /// Fails if a task has panicked since the last step in Rust.
+    pub(crate) fn check_own_tasks(&mut self) -> Step {
+        let Some(failure) = self.state.get_mut::<Option<Worker>>().as_mut().and_then(Worker::take_panic) else { return Ok(()) };
+        Err(self.explained(failure.within("a task of a step in Rust panicked").undecided_if(self.broken_port())))
+    }
+
+    /// Whether the team's code has run steps, which the steps before them could not see coming.
+    pub(in crate::scenario::steps) fn has_inserted_steps(&self) -> bool {
+        self.inserted > 0
     }
 
     async fn reply_to(&mut self, ask: Ask) -> Step<Reply> {

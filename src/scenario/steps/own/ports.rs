@@ -144,6 +144,14 @@ impl World {
         point(&run, &way).await
     }
 
+    /// The same after a poll. A command that is sent again must find the master that there is then.
+    pub(in crate::scenario::steps) async fn point_ports_again(&mut self) -> Step {
+        let run = self.run().await?;
+        run.poll().await?;
+        drop(run);
+        self.point_ports().await
+    }
+
     /// After a fault, keeps polling while the team's code runs. So its connections and the scenario's clients follow the master.
     pub(super) async fn follow_master(&self) -> Infallible {
         let Some(run) = self.engine.run.as_ref().filter(|run| run.has_faults()) else { return std::future::pending().await };

@@ -1,6 +1,6 @@
 //! The thread on which the steps in Rust of one scenario run. A panic or a blocking call there stops no other scenario.
 
-use super::register::{Function, Invocation, RustStep, rust_steps};
+use super::register::{Function, Invocation, RustStep};
 use crate::{
     base::wait::at_most,
     scenario::{
@@ -11,7 +11,8 @@ use crate::{
 use cucumber::gherkin;
 use futures::FutureExt as _;
 use std::{
-    cell::Cell,
+    cell::RefCell,
+    iter,
     panic::{AssertUnwindSafe, PanicHookInfo},
     thread,
     time::Duration,
@@ -22,6 +23,7 @@ use tokio::{
         mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
         oneshot,
     },
+    task::yield_now,
 };
 
 const THREAD: &str = "own-steps";
@@ -31,8 +33,8 @@ const STACK: usize = 8 << 20;
 const LAST_DROP: Duration = Duration::from_secs(5);
 
 thread_local! {
-    /// The message and the line of the last panic.
-    static PANIC: Cell<Option<String>> = const { Cell::new(None) };
+    /// Takes the message and the line of each panic, on the threads of a worker.
+    static PANICS: RefCell<Option<UnboundedSender<String>>> = const { RefCell::new(None) };
 }
 
 type Job = (&'static dyn Function, Invocation, oneshot::Sender<Step>);
@@ -41,6 +43,7 @@ pub(super) struct Worker {
     jobs: UnboundedSender<Job>,
     asks: UnboundedSender<Question>,
     pub(super) questions: UnboundedReceiver<Question>,
+    panics: UnboundedReceiver<String>,
     /// Closed once the state is dropped.
     ended: oneshot::Receiver<()>,
 }
@@ -48,15 +51,18 @@ pub(super) struct Worker {
 impl Worker {
     pub(super) fn start() -> Step<Self> {
         let ((jobs, waiting), (asks, questions), (alive, ended)) = (unbounded_channel(), unbounded_channel(), oneshot::channel::<()>());
+        let (sender, panics) = unbounded_channel::<String>();
+        let collect_panics = move || PANICS.set(Some(sender.clone()));
         let thread = thread::Builder::new().name(THREAD.into()).stack_size(STACK).spawn(move || {
-            match Builder::new_current_thread().enable_all().thread_name(THREAD).build() {
+            collect_panics();
+            match Builder::new_current_thread().enable_all().thread_name(THREAD).on_thread_start(collect_panics).build() {
                 Ok(runtime) => runtime.block_on(work(waiting)),
                 Err(error) => tracing::warn!(%error, "the runtime for steps in Rust does not start"),
             }
             drop(alive);
         });
         thread.map_err(|error| Failure::broken(format!("the thread for steps in Rust does not start: {error}")))?;
-        Ok(Self { jobs, asks, questions, ended })
+        Ok(Self { jobs, asks, questions, panics, ended })
     }
 
     /// Calls the function. Dropping the receiver ends it at its next `await`.
@@ -76,6 +82,11 @@ impl Worker {
         done
     }
 
+    /// The first panic of a function or a task since the last call of this.
+    pub(super) fn take_panic(&mut self) -> Option<Failure> {
+        iter::from_fn(|| self.panics.try_recv().ok()).reduce(|first, _| first).map(Failure::violated)
+    }
+
     /// A thread that is blocked is left behind, and ends with the run.
     pub(super) async fn end(self) {
         drop((self.jobs, self.questions));
@@ -90,20 +101,20 @@ async fn work(mut jobs: UnboundedReceiver<Job>) {
             returned = AssertUnwindSafe(function.invoke(&mut kept, invocation)).catch_unwind() => returned,
             () = done.closed() => return,
         };
-        let result = returned.unwrap_or_else(|_| Err(Failure::violated(PANIC.take().unwrap_or_else(|| "the step panicked".into()))));
-        if done.send(result).is_err() {
+        // A task that the function has just spawned gets its turn within the step.
+        yield_now().await;
+        if done.send(returned.unwrap_or_else(|_| Err(Failure::violated("the step panicked")))).is_err() {
             return;
         }
     }
 }
 
-/// For the panic hook: whether this is the team's code, on its thread or on one without a name that it may have started.
-/// Keeps the message for the report, where secrets are taken out.
-pub(crate) fn panic_of_a_step(panic: &PanicHookInfo<'_>) -> bool {
-    if rust_steps().is_empty() || thread::current().name().is_some_and(|name| name != THREAD) {
-        return false;
-    }
+/// For the panic hook: passes a panic of the team's code to the scenario of this thread. Its report takes the secrets out.
+pub(crate) fn record_panic(panic: &PanicHookInfo<'_>) {
     let at = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
-    PANIC.set(Some(format!("{}{at}", panic.payload_as_str().unwrap_or("the step panicked"))));
-    true
+    let text = format!("{}{at}", panic.payload_as_str().unwrap_or("the step panicked"));
+    let sender = PANICS.try_with(|sender| sender.borrow().clone()).ok().flatten();
+    if sender.is_none_or(|sender| sender.send(text).is_err()) {
+        tracing::debug!("the thread that panicked belongs to no running scenario");
+    }
 }

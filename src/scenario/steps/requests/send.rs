@@ -145,6 +145,9 @@ impl Request {
             Action::Redis { words, to, login } => (Box::pin(self.redis_legs(world, words, to, login, patience)).await?, Vec::new()),
             Action::Shell { script, to } => Box::pin(shell_legs(world, script, to, patience)).await?,
         };
+        if legs.iter().any(|leg| matches!(leg.call, Call::Local(_))) {
+            Box::pin(world.point_ports_again()).await?;
+        }
         if patience < Duration::from_secs(5) {
             legs.iter_mut().for_each(Leg::hurry);
         }

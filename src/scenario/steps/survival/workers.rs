@@ -223,6 +223,10 @@ async fn its_applications_run(world: &mut World) -> Step {
 #[then(expr = "the workload {string} listens again within {duration}")]
 async fn the_workload_listens_again(world: &mut World, name: String, limit: words::Duration) -> Step {
     let (run, key) = (world.run().await?, world.listener_named(&name)?);
+    let is_watched = run.observation.borrow().listening.iter().flat_map(|listening| &listening.workloads).any(|one| one.key() == key);
+    if !is_watched && world.fault.began.is_some() && world.has_inserted_steps() {
+        return Err(Failure::unforeseen("the When of the first fault"));
+    }
     world.watch_listeners_again(&run, Some(limit.0)).await?;
     world.judge_listeners(&run, Some(&key))
 }
