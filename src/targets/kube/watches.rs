@@ -3,6 +3,7 @@
 use super::{error::broken, kinds::Kind};
 use crate::{
     base::wait::{at_most, pause},
+    manifest::json::list,
     targets::TargetError,
 };
 use futures::StreamExt as _;
@@ -184,7 +185,11 @@ impl State {
 
     fn put(&mut self, object: &DynamicObject, kind: &Kind) {
         self.see(object);
-        self.objects.insert(object.metadata.name.clone().unwrap_or_default(), Arc::new(kind.json(object)));
+        let (name, mut json) = (object.metadata.name.clone().unwrap_or_default(), kind.json(object));
+        if let Some(before) = self.objects.get(&name).filter(|before| before["metadata"]["uid"] == json["metadata"]["uid"]) {
+            keep_last_exits(before, &mut json);
+        }
+        self.objects.insert(name, Arc::new(json));
     }
 
     /// Numbers by Kubernetes' own storage, which only grow; where they are none, nothing is waited for.
@@ -199,5 +204,44 @@ impl State {
         let (watcher::Error::InitialListFailed(cause) | watcher::Error::WatchStartFailed(cause)) = error else { return };
         let denied = matches!(cause, kube::Error::Api(status) if status.is_forbidden() || status.is_not_found());
         self.denials = if denied { self.denials + 1 } else { 0 };
+    }
+}
+
+/// A kubelet forgets how a container ended if its garbage collection runs during the restart.
+fn keep_last_exits(before: &Value, pod: &mut Value) {
+    let statuses = pod.pointer_mut("/status/containerStatuses").and_then(Value::as_array_mut).into_iter().flatten();
+    for status in statuses.filter(|status| status["lastState"]["terminated"].is_null()) {
+        let Some(earlier) = list(before, "/status/containerStatuses").iter().find(|earlier| earlier["name"] == status["name"]) else {
+            continue;
+        };
+        // While it waits for its restart, the last state is that of the current run.
+        let state = match status["restartCount"].as_u64().zip(earlier["restartCount"].as_u64()) {
+            Some((now, then)) if now == then + 1 && earlier["state"]["waiting"].is_null() => &earlier["state"],
+            Some((now, then)) if now == then || now == then + 1 => &earlier["lastState"],
+            _ => continue,
+        };
+        if !state["terminated"].is_null() {
+            status["lastState"] = state.clone();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[rstest::rstest]
+    #[case::it_had_ended("terminated", 0, Some("now"))]
+    #[case::it_waited_for_its_restart("waiting", 0, Some("earlier"))]
+    #[case::nothing_has_changed("running", 1, Some("earlier"))]
+    #[case::its_end_was_never_reported("running", 0, None)]
+    fn an_exit_that_the_kubelet_has_forgotten_is_kept(#[case] state: &str, #[case] restarts: u64, #[case] reason: Option<&str>) {
+        let pod = |status| json!({ "status": { "containerStatuses": [status] } });
+        let last = json!({ "terminated": { "reason": "earlier" } });
+        let before = pod(json!({ "name": "redis", "restartCount": restarts, "state": { state: { "reason": "now" } }, "lastState": last }));
+        let mut now = pod(json!({ "name": "redis", "restartCount": 1, "state": { "running": {} }, "lastState": {} }));
+        keep_last_exits(&before, &mut now);
+        assert_eq!(now["status"]["containerStatuses"][0]["lastState"]["terminated"]["reason"].as_str(), reason);
     }
 }

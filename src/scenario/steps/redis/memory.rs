@@ -338,8 +338,9 @@ async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>
     let poll = || async {
         let view = run.poll().await?;
         Ok(match view.members.iter().find(|member| (&member.uid, &member.container) == (&before.uid, &before.container)) {
-            Some(Member { restarts, last_exit: Some((reason, _)), .. }) if *restarts > before.restarts => {
-                Look::Ready(Some(Death { unread, reason: reason.clone() }))
+            Some(Member { restarts, last_exit, .. }) if *restarts > before.restarts => {
+                let reason = last_exit.as_ref().map_or("the kubelet reports no reason", |(reason, _)| reason);
+                Look::Ready(Some(Death { unread, reason: reason.into() }))
             }
             Some(now) if now.answers() && now.run_id == before.run_id => Look::Ready(None),
             _ => Look::NotYet(view.to_string()),
