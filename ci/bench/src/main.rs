@@ -3,6 +3,7 @@
 mod chain;
 mod failovers;
 mod pods;
+mod processes;
 mod report;
 
 use anyhow::{Context as _, Result};
@@ -46,17 +47,16 @@ fn tables(reports: &Path) -> Result<String> {
 }
 
 fn of_kind(reports: &Path) -> Result<String> {
-    let kind = Report::read(&reports.join("kind.json"))?;
-    let event = reports.join("event.txt");
-    let event = fs::read_to_string(&event).with_context(|| event.display().to_string())?;
-    let measured: String = event.lines().filter(|line| line.starts_with("event to step")).map(|line| format!("  {line}\n")).collect();
-    anyhow::ensure!(!measured.is_empty(), "the measure of events has printed nothing");
-    let whole = format!(
-        "verify mcp agentsmith on kind ({})\n  wall time beyond the cluster's creation      {:>8}   budget 600 s\n",
-        kind.reason,
-        seconds(kind.took)
-    );
-    Ok([whole, format!("the API server's events\n{measured}"), pods::table(&kind.scenarios)].join("\n"))
+    let read = |name: &str| fs::read_to_string(reports.join(name)).with_context(|| reports.join(name).display().to_string());
+    let (mut text, mut times) = (String::new(), Vec::new());
+    for lane in ["local", "kind"] {
+        let took: f64 = read(&format!("{lane}.seconds"))?.trim().parse()?;
+        let reason = Report::read(&reports.join(format!("{lane}.json")))?.reason;
+        text += &format!("{lane}: {took} s ({reason})\n{}\n", processes::table(&read(&format!("{lane}.processes"))?));
+        times.push(took);
+    }
+    text += &format!("kind takes {:.1} times as long as local; budget 6\n\n", times[1] / times[0]);
+    Ok(text + &pods::table(&Report::read(&reports.join("kind.json"))?.scenarios))
 }
 
 fn the_whole(report: &Report) -> String {
