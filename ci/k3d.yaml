@@ -1,5 +1,5 @@
-# The cluster of the k3d lane: `k3d cluster create --config ci/k3d.yaml`. The same contract as ci/kind.yaml: a control plane without
-# pods of ours, five workers for what is tested, one for clients alone, and a lost node is noticed soon.
+# The cluster of the k3d lane: `k3d cluster create --config ci/k3d.yaml`. Like ci/kind.yaml, but with a control plane without
+# pods of ours: five workers for what is tested, one for clients alone, and a lost node is noticed soon.
 apiVersion: k3d.io/v1alpha5
 kind: Simple
 metadata:

@@ -1,5 +1,5 @@
 # The cluster of the kind lane: `kind create cluster --config ci/kind.yaml`. Five workers for what is tested, of which nodes may be
-# lost; the sixth is for clients alone, so that no fault takes those away who see it.
+# lost. Clients run beside the control plane, so that no node fault stops them.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 # A lost node is noticed and its pods are replaced within half a minute, not six. Settings of a cluster, not of manifests:
@@ -8,6 +8,11 @@ kubeadmConfigPatches:
   - |
     apiVersion: kubeadm.k8s.io/v1beta3
     kind: ClusterConfiguration
+    # A node that loses its power is a container that is killed: what it wrote stays in this machine's page cache.
+    etcd:
+      local:
+        extraArgs:
+          unsafe-no-fsync: "true"
     apiServer:
       extraArgs:
         default-not-ready-toleration-seconds: "10"
@@ -26,6 +31,11 @@ kubeadmConfigPatches:
   - |
     apiVersion: kubeadm.k8s.io/v1beta4
     kind: ClusterConfiguration
+    etcd:
+      local:
+        extraArgs:
+          - name: unsafe-no-fsync
+            value: "true"
     apiServer:
       extraArgs:
         - name: default-not-ready-toleration-seconds
@@ -44,26 +54,22 @@ kubeadmConfigPatches:
           value: "false"
 # From 2.3 on containerd counts every container's processor time each second, for a kubelet that asks for it, which none here does: that was
 # a quarter of what the idle cluster took. Earlier versions pass over settings that they do not know.
+# Nor does containerd sync its database, or run kind's script for each container, which only gives it the node's product name.
 containerdConfigPatches:
   - |
     [plugins."io.containerd.cri.v1.runtime"]
       stats_collect_period = "1h"
       stats_retention_period = "2h"
+    [plugins."io.containerd.metadata.v1.bolt"]
+      no_sync = true
+    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+      base_runtime_spec = ""
 nodes:
   - role: control-plane
-  - role: worker
-  - role: worker
-  - role: worker
-  - role: worker
-  - role: worker
-  - role: worker
     labels:
       redis-conformance.io/observer: "true"
-    kubeadmConfigPatches:
-      - |
-        kind: JoinConfiguration
-        nodeRegistration:
-          taints:
-            - key: redis-conformance.io/observer
-              value: "true"
-              effect: NoSchedule
+  - role: worker
+  - role: worker
+  - role: worker
+  - role: worker
+  - role: worker

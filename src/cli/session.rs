@@ -18,10 +18,11 @@ use crate::{
         same_redis,
     },
     scenario::{
-        case::{Case, Provider, Rendered, operators},
+        case::{Case, Demand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
         run::{Keeping, Kept, OnResult, Runner, hiding_definitions, mark_untried},
         selection::Subjects,
+        steps::own::rust_steps,
     },
     verdicts::{ScenarioResult, Verdict},
 };
@@ -61,6 +62,18 @@ impl Session {
         keep: bool,
         keeping: Keeping,
     ) -> Result<Self, Problem> {
+        Self::open_for(what, config, show, keep, keeping, |_| None)
+    }
+
+    /// The same for a run whose cases are known, which gets no larger cluster than they need. `planned` is called on clusters only.
+    pub(super) fn open_for(
+        what: &What,
+        config: &Config,
+        show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
+        keep: bool,
+        keeping: Keeping,
+        planned: impl FnOnce(&Self) -> Option<Vec<Case>>,
+    ) -> Result<Self, Problem> {
         let config = &Config { real_time: what.place.real_time, ..config.clone() };
         let keeping = keeping.with_late_cleanup();
         let (events, receiver) = unbounded_channel();
@@ -89,7 +102,13 @@ impl Session {
             progress: Some(progress),
             cancel,
         };
-        if let Err(problem) = session.read_manifests(what, config).and_then(|()| session.prepare(what)) {
+        let prepared = session.read_manifests(what, config).and_then(|()| {
+            if let Some(cases) = (!what.place.is_local()).then(|| planned(&session)).flatten() {
+                session.announce(&session.demand(&cases));
+            }
+            session.prepare(what)
+        });
+        if let Err(problem) = prepared {
             // The progress thread uses the runtime, which ends with the session.
             session.finish();
             return Err(problem);
@@ -139,6 +158,18 @@ impl Session {
             Ok(()) => error.into(),
             Err(left) => error.context(format!("{left:#}")).into(),
         })
+    }
+
+    /// What these cases need of a cluster.
+    pub(super) fn demand(&self, cases: &[Case]) -> Demand {
+        self.wait_for(Demand::of(cases, self.runner.jobs))
+    }
+
+    /// Tells the provider if a few nodes are enough from here on. The files do not show what an operator or a step in Rust needs.
+    pub(super) fn announce(&self, demand: &Demand) {
+        if demand.fits_few_nodes() && rust_steps().is_empty() && !self.subjects.all.iter().any(|subject| subject.needs_operator()) {
+            self.provider().needs_few_nodes();
+        }
     }
 
     /// Tries the cases, and gives their results in the same order.

@@ -82,6 +82,11 @@ impl Split {
         (!loads.is_empty()).then(|| Self { shard, numbers: assign(loads, shard.count), unread })
     }
 
+    /// For a run that has no case until an operator has made its objects.
+    pub(super) fn all_in_the_first(shard: Shard) -> Self {
+        Self { shard, numbers: BTreeMap::new(), unread: None }
+    }
+
     /// Removes the cases of the other shards, and returns them. The first shard gets the events that only an operator's objects allow.
     pub(super) fn take_others(&self, cases: &mut Vec<Case>) -> Vec<Case> {
         cases.extract_if(.., |case| self.numbers.get(&unit(case)).copied().unwrap_or(1) != self.shard.number).collect()
@@ -96,7 +101,7 @@ impl Split {
             let redis = roles.and_then(|roles| Some(roles.redis.get(case.redis.unwrap_or(0))?.server.id.workload.to_string()));
             elsewhere.insert((case.subject.system.name.clone(), redis.unwrap_or_default(), event));
         }
-        let is_empty = !self.numbers.values().any(|number| *number == self.shard.number);
+        let is_empty = self.shard.number != 1 && !self.numbers.values().any(|number| *number == self.shard.number);
         ShardScope { name: self.shard.to_string(), is_empty, elsewhere }
     }
 }

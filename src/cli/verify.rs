@@ -248,10 +248,18 @@ impl Verify {
         let what = self.what_runs(&config);
         let documents = self.documents(&config)?;
         let split = match self.shard {
-            Some(shard) => self.with_all_cases(&config, async |_, cases| Ok(Split::of(shard, &cases).await))?,
+            Some(shard) => self.with_all_cases(&config, async |subjects, cases| {
+                let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
+                Ok(Split::of(shard, &cases).await.or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
+            })?,
             None => None,
         };
-        let mut session = Session::open(
+        let select = |session: &Session| {
+            let mut cases = session.wait_for(self.cases(&session.subjects, &config));
+            let others = split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
+            (Plan::select(self.tests(), &what.place, &mut cases), cases, others)
+        };
+        let mut session = Session::open_for(
             &what,
             &config,
             |runtime, events| {
@@ -263,15 +271,17 @@ impl Verify {
             },
             self.keep,
             keeping,
+            |session| Some(select(session).1),
         )?;
         let mut coverage = documents::coverage(&session, documents);
         let has_page = self.format == HTML.name || self.reports.iter().any(|report| report.format.name == HTML.name);
         let origins = if has_page { session.origins(&what) } else { Vec::new() };
-        let mut cases = session.wait_for(self.cases(&session.subjects, &config));
-        let others = split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
+        let (mut plan, mut cases, others) = select(&session);
         let shard = split.as_ref().map(|split| session.wait_for(split.scope(&others)));
-        let mut plan = Plan::select(self.tests(), &what.place, &mut cases);
+        let mut demand = session.demand(&cases);
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
+            demand.finish(index);
+            session.announce(&demand);
             let is_its_event = |event| cases[index].tagged_event() == Some(event);
             // Only the whole run can leave a limit unmeasured.
             let judge = |scenarios| {

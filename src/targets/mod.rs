@@ -53,6 +53,9 @@ use tokio::{
     sync::watch,
 };
 
+/// The workers of a cluster whose scenarios are all small: one for each of three Redis that must not share one.
+pub(crate) const FEW_WORKERS: usize = 3;
+
 /// The annotation of the storage class that claims get which name none.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 

@@ -18,6 +18,7 @@ mod operator;
 mod refusals;
 #[path = "../support/report.rs"]
 mod report;
+mod sized;
 #[path = "../support/workers.rs"]
 mod workers;
 
@@ -45,6 +46,7 @@ use Place::{Common, Own};
 const ALL: &[Test] = &[
     ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     ("on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken", Own(alone::keeps_its_node)),
+    ("on_kind::a_run_has_only_the_workers_that_it_needs", Own(sized::has_few_workers)),
     ("on_kind::a_stuck_worker_is_found", Own(alone::finds_a_stuck_worker)),
     ("on_kind::an_application_that_was_built_here_runs", Own(alone::runs_a_built_application)),
     ("on_kind::helm_deletes_a_moved_claim_where_gate_says_so", Own(helm::moves_a_claim)),

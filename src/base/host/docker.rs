@@ -10,7 +10,7 @@ use crate::base::remedy;
 /// Names the image of kind's nodes.
 pub(crate) const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 
-/// The nodes of `ci/kind.yaml` and of `ci/k3d.yaml`.
+/// The nodes of `ci/k3d.yaml`. `ci/kind.yaml` has one less.
 pub(crate) const NODES: u64 = 7;
 /// What one node and its pods need of each inotify limit, and the value that kind's manual recommends. All nodes share root's limits.
 const INOTIFY: [(&str, u64, u64); 2] = [("fs.inotify.max_user_instances", 32, 512), ("fs.inotify.max_user_watches", 2048, 524_288)];
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn the_limits_are_for_the_nodes_of_both_clusters() {
         let (kind, k3d) = (include_str!("../../../ci/kind.yaml"), include_str!("../../../ci/k3d.yaml"));
-        assert_eq!(kind.matches("- role:").count() as u64, NODES);
+        assert_eq!(kind.matches("- role:").count() as u64, NODES - 1);
         assert!(k3d.contains(&format!("servers: 1\nagents: {}\n", NODES - 1)));
     }
 

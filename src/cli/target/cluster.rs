@@ -19,7 +19,10 @@ use async_trait::async_trait;
 use std::{
     env,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use tokio::sync::OnceCell;
@@ -28,6 +31,7 @@ use tokio::sync::OnceCell;
 pub(in crate::cli) struct Shared {
     place: Place,
     keep: bool,
+    needs_few_nodes: AtomicBool,
     programs: Programs,
     state: OnceCell<State>,
 }
@@ -44,7 +48,8 @@ pub(super) fn maker(place: &Place) -> Maker {
 
 impl Shared {
     pub(super) fn new(place: &Place, config: &Config, keep: bool) -> Self {
-        Self { place: place.clone(), keep, programs: Programs::new(config.built_ins, &config.images), state: OnceCell::new() }
+        let programs = Programs::new(config.built_ins, &config.images);
+        Self { place: place.clone(), keep, needs_few_nodes: AtomicBool::new(false), programs, state: OnceCell::new() }
     }
 
     fn cluster(&self) -> Result<&Arc<Cluster>, TargetError> {
@@ -62,8 +67,9 @@ impl Shared {
         }
         let own = || format!("redis-conformance-{}", run.rsplit_once('-').map_or(run, |(_, last)| last));
         let name = self.place.cluster_name.clone().unwrap_or_else(own);
-        let folder = folder.to_path_buf();
-        Ok(Arc::new(Made::named(maker(&self.place), name, self.keep, folder)?))
+        let made = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?;
+        // A cluster that is kept may serve any later run.
+        Ok(Arc::new(if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep { made.with_few_nodes() } else { made }))
     }
 
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
@@ -87,7 +93,20 @@ impl Provider for Shared {
     }
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
-        Ok(self.cluster()?.scenario(alone).await)
+        let cluster = self.cluster()?;
+        let scenario = cluster.scenario(alone).await;
+        if alone && self.can_remove_nodes() && self.needs_few_nodes.load(Ordering::Relaxed) {
+            cluster.remove_idle_workers().await?;
+        }
+        Ok(scenario)
+    }
+
+    fn can_remove_nodes(&self) -> bool {
+        maker(&self.place) == Maker::Kind && self.state.get().is_some_and(|state| !state.source.stays())
+    }
+
+    fn needs_few_nodes(&self) {
+        self.needs_few_nodes.store(true, Ordering::Relaxed);
     }
 
     async fn install_operator(&self, objects: &[Object]) -> anyhow::Result<Option<String>> {

@@ -1,5 +1,6 @@
 //! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where such cases run; it runs no scenario.
 
+mod demand;
 mod estimate;
 pub(crate) mod operators;
 mod sharing;
@@ -15,7 +16,9 @@ use crate::{
     verdicts::survival,
 };
 use async_trait::async_trait;
+pub(crate) use demand::Demand;
 pub(crate) use estimate::expected_time;
+pub(crate) use sharing::order_on;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
@@ -50,6 +53,16 @@ pub trait Provider: Send + Sync {
     fn is_shared(&self) -> bool {
         false
     }
+
+    /// Whether its cluster is deleted after the run, and may lose the nodes that no case needs.
+    #[doc(hidden)]
+    fn can_remove_nodes(&self) -> bool {
+        false
+    }
+
+    /// Says that no case which is still to run needs more than a few nodes. It may be called before [`Self::prepare`].
+    #[doc(hidden)]
+    fn needs_few_nodes(&self) {}
 
     /// Installs an operator for the whole run, and waits until it runs. Returns a remark if it was left out.
     ///

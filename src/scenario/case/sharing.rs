@@ -1,6 +1,6 @@
 //! Where cases run: each in a place of its own, and those that disturb nobody in one together; what they do there is not known here.
 
-use super::{Case, Provider};
+use super::{Case, Provider, expected_time};
 use crate::{
     manifest::Object,
     survival::events::Replacement,
@@ -23,6 +23,8 @@ pub const DISRUPTIVE: &str = "disruptive";
 pub const SHARED: &str = "shared";
 /// The tag of scenarios that spend their time waiting for what fields and defaults impose: they take no work from others, and begin beside them.
 const WAITS: &str = "waits";
+/// So many pods of an event count as one: without applications and exporters, they mostly wait for their probes.
+pub(super) const PODS_OF_AN_EVENT: usize = 3;
 /// Words of the steps that need the cluster for themselves, also without the tag.
 const DISTURBING: [&str; 5] = [
     "the node of ",
@@ -162,18 +164,19 @@ impl Places {
 
 /// The order in which cases begin, by their index, each with how much of a machine it takes.
 ///
-/// Those that need a cluster for themselves come first, while there is nobody to wait for; then the long ones; those that share a place
-/// follow each other, so that nobody who waits for them keeps them from coming to an end. Of the others those that deploy more come first:
-/// they take longer, and a case that begins late ends late.
+/// Those that only read the files report first. Those that need a cluster for themselves follow, while there is nobody to wait for; then
+/// the long ones; those that share a place follow each other, so that nobody who waits for them keeps them from coming to an end. Of the
+/// others those that deploy more and take longer come first: a case that begins late ends late.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
-    let mut order = Vec::with_capacity(cases.len());
+    order_on(cases, false).await
+}
+
+/// The same. If the cluster can `remove_nodes`, the cases that need all of them come before those that do not.
+pub(crate) async fn order_on(cases: &[Case], remove_nodes: bool) -> Vec<(usize, usize)> {
+    let mut keyed = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
         let weight = case.subject.weight().await;
-        // Without applications and exporters, pods mostly wait for their probes.
-        order.push((index, if case.tests_one_redis() { weight.div_ceil(3) } else { weight }));
-    }
-    order.sort_by_cached_key(|&(index, weight)| {
-        let case = &cases[index];
+        let weight = if case.tests_one_redis() { weight.div_ceil(PODS_OF_AN_EVENT) } else { weight };
         let deployment = Deployment::of(case);
         let rank = match &deployment {
             Some(_) => 2,
@@ -182,8 +185,18 @@ pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
             None if case.is_tagged("long") || case.injected().any(|event| event.traits().replacement == Some(Replacement::ByStrategy)) => 1,
             None => 3,
         };
-        (rank, Reverse(weight), deployment)
-    });
+        let stage = match rank {
+            3 if case.reads_only_files() => 0,
+            // A shared place would keep a later case waiting that needs the cluster for itself.
+            2 => 2,
+            _ => 1 + u8::from(!remove_nodes || case.is_small().await),
+        };
+        // Events keep the order of their table.
+        let time = if case.is_generic() { Duration::ZERO } else { expected_time(case).await };
+        keyed.push(((stage, rank, Reverse(weight), deployment, Reverse(time)), (index, weight)));
+    }
+    keyed.sort();
+    let mut order: Vec<(usize, usize)> = keyed.into_iter().map(|(_, case)| case).collect();
     let mut deployed = BTreeSet::new();
     for (index, weight) in &mut order {
         let case = &cases[*index];
@@ -199,6 +212,22 @@ pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
 
 #[cfg(test)]
 impl Case {
+    /// The same with these steps, each with its keyword.
+    pub(crate) fn with_steps(self, steps: &[&str]) -> Self {
+        use cucumber::gherkin::{Step, StepType};
+        let step = |line: &&str| {
+            let (keyword, text) = line.split_once(' ').expect("a keyword and a text");
+            let ty = match keyword {
+                "Given" => StepType::Given,
+                "When" => StepType::When,
+                _ => StepType::Then,
+            };
+            Step::builder().keyword(format!("{keyword} ")).ty(ty).value(text.into()).build()
+        };
+        let scenario = crate::plan::spec::Scenario { steps: steps.iter().map(step).collect(), ..self.scenario.as_ref().clone() };
+        Self { scenario: Arc::new(scenario), ..self }
+    }
+
     /// A case for tests, of a scenario without steps.
     pub(crate) fn sample(scenario: &str, tags: &[&str]) -> Self {
         use crate::{
@@ -249,7 +278,7 @@ mod tests {
     }
 
     fn case(name: &str, repetition: usize, tags: &[&str]) -> Case {
-        Case { repetition, ..Case::sample(name, tags) }
+        Case { repetition, ..Case::sample(name, tags).with_steps(&["Given Redis runs"]) }
     }
 
     #[tokio::test]
@@ -318,5 +347,16 @@ spec:
         };
         let cases = [case("a", 1, &[]), heavy(&[]), heavy(&["shared"]), heavy(&["shared"]), heavy(&["long", "waits"])];
         assert_eq!(order(&cases).await, [(4, 0), (2, 3), (3, 1), (1, 3), (0, 1)]);
+
+        let steps: [&[&str]; 5] = [
+            &["Given Redis runs"],
+            &["Given Redis runs", "When Redis is killed"],
+            &["When the whole cluster is stopped and started"],
+            &["Given a cluster with 5 nodes"],
+            &["Given the manifests", "Then its image is \"redis:7\""],
+        ];
+        let cases = steps.map(|steps| heavy(&[]).with_steps(steps));
+        assert_eq!(order_on(&cases, true).await, [4, 3, 2, 1, 0].map(|index| (index, 3)));
+        assert_eq!(order_on(&cases, false).await, [4, 2, 1, 0, 3].map(|index| (index, 3)));
     }
 }

@@ -242,6 +242,11 @@ impl Subject {
         needed.await.clone()
     }
 
+    /// Whether it has a Redis that only a running operator makes.
+    pub(crate) fn needs_operator(&self) -> bool {
+        self.untested().iter().any(|untested| untested.needs_operator)
+    }
+
     pub(crate) fn names_applications(&self) -> bool {
         self.run_applications.as_ref().is_some_and(|request| !request.names.is_empty())
     }

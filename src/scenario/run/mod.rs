@@ -23,7 +23,7 @@ use crate::{
         evidence::{self, Store},
     },
     scenario::{
-        case::order,
+        case::order_on,
         steps::{Circumstance, Failure, Step, World, fix_of_step, within_scenario},
     },
     survival::traffic::Progress,
@@ -117,7 +117,7 @@ impl Runner {
         let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
         let steps = World::collection();
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
-        let mut waiting = VecDeque::from(order(cases).await);
+        let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
         let mut results = vec![None; cases.len()];
         let mut weight = 0;

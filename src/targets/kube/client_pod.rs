@@ -4,7 +4,7 @@ use super::{
     error::broken,
     our_pod::{NOBODY, OurPod, restricted, unscheduled, without_image},
     scenario::Scenario,
-    workers::OBSERVER,
+    workers::{OBSERVER, tolerations},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -67,7 +67,7 @@ impl Scenario {
         pod["metadata"]["labels"] = labels.clone();
         pod["spec"]["restartPolicy"] = "Always".into();
         // A client outlives the loss of any node but its own.
-        pod["spec"]["tolerations"] = json!([{ "key": OBSERVER, "operator": "Exists" }]);
+        pod["spec"]["tolerations"] = tolerations(self.cluster.has_observer);
         if self.cluster.has_observer {
             pod["spec"]["nodeSelector"] = json!({ OBSERVER: "true" });
         }

@@ -61,6 +61,15 @@ pub trait Source: Send + Sync {
     /// The image is here, and the cluster does not take it.
     async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>>;
 
+    /// Pauses a node for the rest of the run.
+    ///
+    /// # Errors
+    /// It still runs.
+    #[doc(hidden)]
+    async fn pause(&self, node: &str) -> anyhow::Result<()> {
+        anyhow::bail!("{node} belongs to a cluster that is not ours")
+    }
+
     /// Whether the cluster is there when the run is over.
     fn stays(&self) -> bool;
 

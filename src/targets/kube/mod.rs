@@ -5,6 +5,7 @@ mod applying;
 mod client_pod;
 mod cluster;
 mod cutting;
+mod disposable;
 mod disturbing;
 mod error;
 mod images;

@@ -5,7 +5,7 @@ use super::{
     error::broken,
     names::RUN_LABEL,
     our_pod::{pods_can_be_made, unscheduled},
-    workers::OBSERVER,
+    workers::{OBSERVER, tolerations},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -76,11 +76,15 @@ impl Cluster {
                 let image = json::text(container.json, "/image");
                 self.has_image(image, "").await?.map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
                 set(format!("{}/imagePullPolicy", container.pointer), json!("IfNotPresent"));
+                if self.has_observer {
+                    // That node may run the control plane, which reserves most of a core.
+                    set(format!("{}/resources/requests/cpu", container.pointer), json!("1m"));
+                }
             }
             let pod = workload.pod_spec();
             set(pointer::join(&format!("{}/metadata/labels", pointer::parent(&pod).unwrap_or_default()), OPERATOR), json!("true"));
             set(format!("{pod}/affinity"), Value::Null);
-            set(format!("{pod}/tolerations"), json!([{ "key": OBSERVER, "operator": "Exists" }]));
+            set(format!("{pod}/tolerations"), tolerations(self.has_observer));
             set(format!("{pod}/nodeSelector"), self.has_observer.then(|| json!({ OBSERVER: "true" })).into());
         }
         kind.make(namespace, json).await

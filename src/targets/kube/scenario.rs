@@ -62,6 +62,8 @@ pub(super) struct Held {
     pub(super) disturbed: Vec<(Debt, Healing)>,
     /// What containers wrote that were ended.
     pub(super) heard: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
+    /// It has asked how much data there is room for.
+    pub(super) fills_volumes: bool,
     /// Ends what goes through an API server that loses its power.
     pub(super) power_cut: CancellationToken,
 }
@@ -155,6 +157,7 @@ impl Target for Scenario {
 
     async fn room(&self) -> Result<u64, TargetError> {
         self.nodes().map_err(|_| crate::targets::capacity::no_room())?;
+        self.held().fills_volumes = true;
         crate::targets::capacity::free_bytes(&std::env::temp_dir())
     }
 
@@ -349,6 +352,9 @@ impl Target for Scenario {
     }
 
     async fn down(&self) -> Result<(), TargetError> {
+        if let Err(error) = self.leave_volumes().await {
+            tracing::debug!("the volumes go with their claims: {error:#}");
+        }
         let namespaces = take(&mut self.held().namespaces);
         let objects = take(&mut self.held().objects);
         let mut first = self.put_back().await;

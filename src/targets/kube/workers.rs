@@ -1,15 +1,20 @@
 //! Which nodes are for what is tested, and which of them the cluster can do without.
 
 use crate::manifest::json;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The label of the node that is for clients alone, where there is one, and the key of the taint that keeps other pods away from it.
+/// The label of the node that runs the clients and nothing that is tested, where there is one. It may be the key of its taint too.
 pub(super) const OBSERVER: &str = "redis-conformance.io/observer";
 /// The label of a node that runs a control plane, and the key of the taint that keeps pods away from it.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// With fewer a control plane does not outlive the loss of one.
 const QUORUM: usize = 3;
+
+/// The tolerations of a pod that runs on the clients' node. That node may run the control plane.
+pub(super) fn tolerations(has_observer: bool) -> Value {
+    [OBSERVER].into_iter().chain(has_observer.then_some(CONTROL_PLANE)).map(|key| json!({ "key": key, "operator": "Exists" })).collect()
+}
 
 /// Whether an object is a node that is for the control plane or for clients alone: how a cluster is run is no matter of what runs on it.
 pub(super) fn is_apart(object: &Value) -> bool {
@@ -28,7 +33,6 @@ pub(super) fn leaves_a_control_plane(nodes: &[Arc<Value>], lost: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn node(name: &str, label: Option<&str>, taint: Option<&str>) -> Arc<Value> {
         let mut node = json!({ "kind": "Node", "metadata": { "name": name, "labels": {} }, "spec": {} });

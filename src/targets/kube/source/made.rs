@@ -10,6 +10,7 @@ use crate::{
     },
     manifest::ImageRef,
     targets::{
+        FEW_WORKERS,
         image::{
             CLIENT_IMAGE, Image, Programs,
             archive::{Archived, Contents},
@@ -68,8 +69,10 @@ impl Maker {
 struct Tool {
     /// The program's name, which is also the target's.
     name: &'static str,
-    /// The cluster that a run gets: enough nodes for anti-affinity and the loss of some, one for clients, quick to see that a node is gone.
+    /// The cluster that a run gets: enough nodes for anti-affinity and the loss of some, a place for clients, quick to see that a node is gone.
     config: &'static str,
+    /// The line of that configuration for each worker, if a run may do with fewer.
+    worker: Option<&'static str>,
     /// The user's kubeconfig and its current context are not ours: the cluster is written into none, or into a file of the run.
     create: &'static str,
     list: &'static str,
@@ -89,6 +92,7 @@ struct Tool {
 static KIND: Tool = Tool {
     name: "kind",
     config: include_str!("../../../../ci/kind.yaml"),
+    worker: Some("  - role: worker\n"),
     create: "create cluster --name NAME --kubeconfig KUBECONFIG --config CONFIG --wait 180s",
     list: "get clusters",
     kubeconfig: "get kubeconfig --name NAME",
@@ -103,6 +107,7 @@ static KIND: Tool = Tool {
 static K3D: Tool = Tool {
     name: "k3d",
     config: include_str!("../../../../ci/k3d.yaml"),
+    worker: None,
     create: "cluster create NAME --config CONFIG --wait --timeout 180s --kubeconfig-update-default=false --kubeconfig-switch-context=false",
     list: "cluster list --no-headers",
     kubeconfig: "kubeconfig get NAME",
@@ -138,6 +143,8 @@ pub struct Made {
     /// Where the files are written that make the cluster and reach it.
     folder: PathBuf,
     cores: usize,
+    has_few_nodes: bool,
+    paused: Mutex<Vec<String>>,
     debt: Mutex<Option<Debt>>,
 }
 
@@ -153,7 +160,21 @@ impl Made {
         };
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Ok(Self { tool, program, docker, host: Arc::new(ThisHost::default()), name, keep, folder, cores, debt: Mutex::default() })
+        let (host, paused, debt) = (Arc::new(ThisHost::default()), Mutex::default(), Mutex::default());
+        Ok(Self { tool, program, docker, host, name, keep, folder, cores, has_few_nodes: false, paused, debt })
+    }
+
+    /// The same with a few workers, if it has to be created.
+    pub(crate) fn with_few_nodes(self) -> Self {
+        Self { has_few_nodes: true, ..self }
+    }
+
+    fn config(&self) -> String {
+        let Tool { config, worker, .. } = self.tool;
+        match worker.filter(|_| self.has_few_nodes) {
+            Some(worker) => config.replacen(worker, "", config.matches(worker).count().saturating_sub(FEW_WORKERS)),
+            None => (*config).to_owned(),
+        }
     }
 
     /// Checks the host, and returns whether the cluster exists.
@@ -182,7 +203,7 @@ impl Made {
             *self.debt.lock().unwrap_or_else(PoisonError::into_inner) = Some(debt);
         }
         let config = self.folder.join(format!("{}.yaml", self.tool.name));
-        tokio::fs::write(&config, self.tool.config).await.with_context(|| format!("{}", config.display()))?;
+        tokio::fs::write(&config, self.config()).await.with_context(|| format!("{}", config.display()))?;
         let text = |path: &Path| path.to_str().map(ToOwned::to_owned).context("the evidence folder has a name that is no text");
         let (config, kubeconfig) = (text(&config)?, text(kubeconfig)?);
         let mut arguments = words(self.tool.create, &self.name, &[("CONFIG", config.as_str()), ("KUBECONFIG", kubeconfig.as_str())]);
@@ -204,12 +225,13 @@ impl Made {
         Ok(())
     }
 
-    /// The names of the nodes, stopped ones included.
+    /// The names of the nodes, stopped ones included, but not the paused ones.
     async fn nodes(&self) -> anyhow::Result<Vec<String>> {
         let [label, others] = self.tool.nodes;
         let cluster = format!("{label}={}", self.name);
         let names = self.docker.run(&["ps", "--all", "--format", "{{.Names}}", "--filter", &cluster, "--filter", others], TIMEOUT).await?;
-        let nodes: Vec<String> = names.lines().filter(|name| !name.ends_with("-external-load-balancer")).map(Into::into).collect();
+        let mut nodes: Vec<String> = names.lines().filter(|name| !name.ends_with("-external-load-balancer")).map(Into::into).collect();
+        nodes.retain(|node| !self.paused.lock().unwrap_or_else(PoisonError::into_inner).contains(node));
         anyhow::ensure!(!nodes.is_empty(), "Docker has no node of cluster {}", self.name);
         Ok(nodes)
     }
@@ -354,6 +376,13 @@ impl Source for Made {
         Ok(Ok(()))
     }
 
+    /// A paused container keeps its address, so that the other nodes get their own again when they restart.
+    async fn pause(&self, node: &str) -> anyhow::Result<()> {
+        self.docker.run(&["pause", node], TIMEOUT).await?;
+        self.paused.lock().unwrap_or_else(PoisonError::into_inner).push(node.into());
+        Ok(())
+    }
+
     fn stays(&self) -> bool {
         self.debt.lock().unwrap_or_else(PoisonError::into_inner).is_none()
     }
@@ -421,6 +450,8 @@ esac
             keep: false,
             folder: folder.to_path_buf(),
             cores: 1,
+            has_few_nodes: false,
+            paused: Mutex::default(),
             debt: Mutex::default(),
         }
     }
@@ -485,6 +516,13 @@ esac
         let error = source(tool, host, folder.path()).get(&journal).await.err().expect("a check fails");
         assert!(error.to_string().ends_with(remedy), "{error}");
         assert!(!calls(folder.path()).contains("create"));
+    }
+
+    #[test]
+    fn a_cluster_with_few_nodes_lacks_only_workers() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let few = source(&KIND, "macos", folder.path()).with_few_nodes().config();
+        assert_eq!([few.matches("role: worker").count(), few.lines().count() + 2], [FEW_WORKERS, KIND.config.lines().count()]);
     }
 
     #[tokio::test]
