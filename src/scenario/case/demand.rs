@@ -16,7 +16,7 @@ const SMALL_REQUESTS: [u64; 2] = [450, 3 << 29];
 /// Words of the steps that count nodes or take them away.
 const OF_NODES: [&str; 1] = ["node"];
 /// Words of the steps that may start more pods than the manifests have. Built-in features state the nodes that they need for that.
-const OF_MORE_PODS: [&str; 4] = ["procedure", "commands are run", "scaled", "variant"];
+const OF_MORE_PODS: [&str; 5] = ["procedure", "commands are run", "is run on this machine", "scaled", "variant"];
 
 impl Case {
     /// Whether it only reads the manifests.

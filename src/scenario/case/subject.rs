@@ -242,9 +242,9 @@ impl Subject {
         needed.await.clone()
     }
 
-    /// Whether it has a Redis that only a running operator makes.
+    /// Whether it has a Redis that only a running operator makes, or that one has made.
     pub(crate) fn needs_operator(&self) -> bool {
-        self.untested().iter().any(|untested| untested.needs_operator)
+        self.untested.is_some() || self.untested().iter().any(|untested| untested.needs_operator)
     }
 
     pub(crate) fn names_applications(&self) -> bool {
