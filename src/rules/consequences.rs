@@ -8,6 +8,7 @@ use crate::{
         wordings::Logged,
     },
 };
+use std::collections::BTreeSet;
 
 /// Sorts causes before their consequences.
 pub(super) fn order(context: &Context<'_>) -> (bool, u8) {
@@ -46,11 +47,29 @@ fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
         && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
+/// Whether several Sentinels knew no other one before the event and needed no other vote. Each of them then fails over by itself.
+fn sentinels_act_alone(root: &Context<'_>) -> bool {
+    let alone = root.view().monitors().filter(|(_, monitor)| monitor.quorum == 1 && monitor.other_sentinels == 0);
+    matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
+        && root.is(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
+        && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
+}
+
+/// Whether the symptom is one of wrong roles among running servers.
+fn is_of_roles(effect: &Context<'_>) -> bool {
+    let roles =
+        [Kind::NoMaster, Kind::SeveralMasters, Kind::ReplicaNotSynced, Kind::RefusesWrites, Kind::SentinelWithoutMaster, Kind::ClientsFail];
+    effect.is(&roles) || matches!(effect.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. })
+}
+
 /// Whether `root`, which sorts earlier, explains `effect`.
 pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>) -> bool {
     let Some(cause) = root.problem() else {
         return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);
     };
+    if sentinels_act_alone(root) && is_of_roles(effect) {
+        return true;
+    }
     let of_sentinel = root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
     let (redis_down, sentinel_down) = (root.is_down() && !of_sentinel, root.is_down() && of_sentinel);
     let Some(problem) = effect.problem() else {

@@ -117,6 +117,30 @@ fn sentinels_with_one_id_explain_a_monitored_replica(#[case] kind: Kind, #[case]
 }
 
 #[rstest]
+#[case::each_fails_over_alone(1, &["sentinels-share-id"])]
+#[case::none_can_fail_over(2, &["no-master", "sentinels-share-id"])]
+fn wrong_roles_follow_from_sentinels_that_act_alone(#[case] quorum: u64, #[case] expected: &[&str]) {
+    let log = |pod| json!({"pod": pod, "container": "sentinel", "lines": ["1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is 1"]});
+    let sentinel = |pod| {
+        json!({"workload": "Deployment default/redis", "pod": pod, "container": "sentinel", "is_sentinel": true,
+        "state": {"sentinel": {"monitors": [{"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": ["c"]}]}}})
+    };
+    let changes = json!({"/before/view/members/1": sentinel("s"), "/before/view/members/2": sentinel("t"),
+        "REDIS/state/redis/follows": "b", "/logs": [log("s"), log("t")]});
+    let alone = Problem {
+        kind: Kind::SentinelWithoutPeers,
+        workload: String::new(),
+        pod: "s".into(),
+        container: "sentinel".into(),
+        text: "seen".into(),
+    };
+    let findings = findings("", &changes, &[SymptomKind::Unhealthy(alone), problem(Kind::NoMaster)]);
+    let mut found = ids(&findings);
+    found.sort_unstable();
+    assert_eq!(found, expected);
+}
+
+#[rstest]
 #[case("data-on-temporary-volume", LOST, json!({"/shards/0/persistence/storage": "host-path", "REDIS/node": "other"}))]
 #[case("persistence-off", LOST, json!({"/shards/0/persistence/snapshots": false}))]
 #[case("snapshot-only", LOST, json!({"/event": "container-killed"}))]
