@@ -47,19 +47,27 @@ fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
         && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
-/// Whether several Sentinels knew no other one before the event and needed no other vote. Each of them then fails over by itself.
+/// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no other vote. Each then fails over by itself.
 fn sentinels_act_alone(root: &Context<'_>) -> bool {
-    let alone = root.view().monitors().filter(|(_, monitor)| monitor.quorum == 1 && monitor.other_sentinels == 0);
+    let alone = root
+        .view()
+        .monitors()
+        .filter(|(_, monitor)| monitor.quorum == 1 && monitor.other_sentinels == 0 && !monitor.reachable_replicas.is_empty());
     matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
         && root.is(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
         && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
 }
 
-/// Whether the symptom is one of wrong roles among running servers.
+/// Whether the symptom is one of roles that went wrong after the event. A refused login has a cause of its own.
 fn is_of_roles(effect: &Context<'_>) -> bool {
     let roles =
         [Kind::NoMaster, Kind::SeveralMasters, Kind::ReplicaNotSynced, Kind::RefusesWrites, Kind::SentinelWithoutMaster, Kind::ClientsFail];
-    effect.is(&roles) || matches!(effect.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. })
+    let view = effect.view();
+    let names_a_replica = view.monitors().any(|(_, monitor)| view.replicas().any(|(replica, _)| monitor.names(replica)));
+    let has_wrong_roles = matches!(effect.symptom.kind, SymptomKind::NotRecovered(_)) && (view.masters().count() != 1 || names_a_replica);
+    let is_refused = effect.is(&[Kind::ReplicaNotSynced]) && last_error(effect).is_some_and(|line| Logged::LoginRefused.is_in(line));
+    effect.is(&roles) && has_wrong_roles && !is_refused
+        || matches!(effect.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. })
 }
 
 /// Whether `root`, which sorts earlier, explains `effect`.

@@ -117,13 +117,14 @@ fn sentinels_with_one_id_explain_a_monitored_replica(#[case] kind: Kind, #[case]
 }
 
 #[rstest]
-#[case::each_fails_over_alone(1, &["sentinels-share-id"])]
-#[case::none_can_fail_over(2, &["no-master", "sentinels-share-id"])]
-fn wrong_roles_follow_from_sentinels_that_act_alone(#[case] quorum: u64, #[case] expected: &[&str]) {
+#[case::each_fails_over_alone(1, &["c"], &["sentinels-share-id"])]
+#[case::none_has_a_quorum(2, &["c"], &["no-master", "sentinels-share-id"])]
+#[case::none_knows_a_replica(1, &[], &["no-master", "sentinels-share-id"])]
+fn wrong_roles_follow_from_sentinels_that_act_alone(#[case] quorum: u64, #[case] replicas: &[&str], #[case] expected: &[&str]) {
     let log = |pod| json!({"pod": pod, "container": "sentinel", "lines": ["1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is 1"]});
     let sentinel = |pod| {
         json!({"workload": "Deployment default/redis", "pod": pod, "container": "sentinel", "is_sentinel": true,
-        "state": {"sentinel": {"monitors": [{"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": ["c"]}]}}})
+        "state": {"sentinel": {"monitors": [{"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas}]}}})
     };
     let changes = json!({"/before/view/members/1": sentinel("s"), "/before/view/members/2": sentinel("t"),
         "REDIS/state/redis/follows": "b", "/logs": [log("s"), log("t")]});
