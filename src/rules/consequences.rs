@@ -58,24 +58,27 @@ fn sentinels_act_alone(root: &Context<'_>) -> bool {
         && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
 }
 
-/// Whether the symptom is one of roles that went wrong after the event. A refused login has a cause of its own.
-fn is_of_roles(effect: &Context<'_>) -> bool {
+/// Whether failovers that contradict each other explain the symptom. What a rule blames on the disk or on a login has a cause of its own.
+fn is_of_rival_failovers(effect: &Context<'_>, has_known_cause: bool) -> bool {
     let roles =
         [Kind::NoMaster, Kind::SeveralMasters, Kind::ReplicaNotSynced, Kind::RefusesWrites, Kind::SentinelWithoutMaster, Kind::ClientsFail];
     let view = effect.view();
-    let names_a_replica = view.monitors().any(|(_, monitor)| view.replicas().any(|(replica, _)| monitor.names(replica)));
-    let has_wrong_roles = matches!(effect.symptom.kind, SymptomKind::NotRecovered(_)) && (view.masters().count() != 1 || names_a_replica);
-    let is_refused = effect.is(&[Kind::ReplicaNotSynced]) && last_error(effect).is_some_and(|line| Logged::LoginRefused.is_in(line));
-    effect.is(&roles) && has_wrong_roles && !is_refused
-        || matches!(effect.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. })
+    let has_wrong_roles = view.masters().count() != 1 || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor));
+    let is_refused = || effect.is(&[Kind::ReplicaNotSynced]) && last_error(effect).is_some_and(|line| Logged::LoginRefused.is_in(line));
+    match effect.symptom.kind {
+        SymptomKind::NotRecovered(_) => effect.is(&roles) && (has_wrong_roles || !has_known_cause) && !is_refused(),
+        SymptomKind::LostInFlight { two_masters, .. } => two_masters || !has_known_cause,
+        SymptomKind::Lost { .. } => !has_known_cause,
+        _ => false,
+    }
 }
 
-/// Whether `root`, which sorts earlier, explains `effect`.
-pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>) -> bool {
+/// Whether `root`, which sorts earlier, explains `effect`. `has_known_cause`: a rule confirms a cause of `effect` alone.
+pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, has_known_cause: bool) -> bool {
     let Some(cause) = root.problem() else {
         return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);
     };
-    if sentinels_act_alone(root) && is_of_roles(effect) {
+    if sentinels_act_alone(root) && is_of_rival_failovers(effect, has_known_cause) {
         return true;
     }
     let of_sentinel = root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);

@@ -137,7 +137,7 @@ fn explain_symptoms(facts: &Facts<'_>, observation: &Observation, symptoms: &[Sy
         let confirmed = causes::RULES.iter().find_map(|rule| Some((rule, (rule.confirm)(context)?)));
         // A known cause is never folded into an unknown one.
         let mut roots = explained.iter().filter(|(_, index)| confirmed.is_none() || !is_unexplained(&drafts[*index].finding));
-        let index = if let Some((_, index)) = roots.find(|(root, _)| consequences::follows(context, root)) {
+        let index = if let Some((_, index)) = roots.find(|(root, _)| consequences::follows(context, root, confirmed.is_some())) {
             *index
         } else {
             let (rule, explanation) = confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, unknown(context)));

@@ -117,17 +117,29 @@ fn sentinels_with_one_id_explain_a_monitored_replica(#[case] kind: Kind, #[case]
 }
 
 #[rstest]
-#[case::each_fails_over_alone(1, &["c"], &["sentinels-share-id"])]
-#[case::none_has_a_quorum(2, &["c"], &["no-master", "sentinels-share-id"])]
-#[case::none_knows_a_replica(1, &[], &["no-master", "sentinels-share-id"])]
-fn wrong_roles_follow_from_sentinels_that_act_alone(#[case] quorum: u64, #[case] replicas: &[&str], #[case] expected: &[&str]) {
+#[case::each_fails_over_alone(1, &["c"], problem(Kind::NoMaster), true, &[])]
+#[case::none_has_a_quorum(2, &["c"], problem(Kind::NoMaster), true, &["no-master"])]
+#[case::none_knows_a_replica(1, &[], problem(Kind::NoMaster), true, &["no-master"])]
+#[case::a_loss_without_another_cause(1, &["c"], LOST, true, &[])]
+#[case::a_loss_without_a_failover(2, &["c"], LOST, true, &["cause-unknown"])]
+#[case::a_loss_with_a_cause_of_its_own(1, &["c"], LOST, false, &["persistence-off"])]
+fn wrong_roles_and_losses_follow_from_sentinels_that_act_alone(
+    #[case] quorum: u64,
+    #[case] replicas: &[&str],
+    #[case] effect: SymptomKind,
+    #[case] saves: bool,
+    #[case] others: &[&str],
+) {
     let log = |pod| json!({"pod": pod, "container": "sentinel", "lines": ["1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is 1"]});
     let sentinel = |pod| {
         json!({"workload": "Deployment default/redis", "pod": pod, "container": "sentinel", "is_sentinel": true,
         "state": {"sentinel": {"monitors": [{"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas}]}}})
     };
-    let changes = json!({"/before/view/members/1": sentinel("s"), "/before/view/members/2": sentinel("t"),
-        "REDIS/state/redis/follows": "b", "/logs": [log("s"), log("t")]});
+    let mut changes = json!({"/before/view/members/1": sentinel("s"), "/before/view/members/2": sentinel("t"),
+        "/shards/0/persistence/snapshots": saves, "/logs/0/lines": saved_at(4), "/logs/2": log("s"), "/logs/3": log("t")});
+    if effect != LOST {
+        changes["REDIS/state/redis/follows"] = "b".into();
+    }
     let alone = Problem {
         kind: Kind::SentinelWithoutPeers,
         workload: String::new(),
@@ -135,10 +147,10 @@ fn wrong_roles_follow_from_sentinels_that_act_alone(#[case] quorum: u64, #[case]
         container: "sentinel".into(),
         text: "seen".into(),
     };
-    let findings = findings("", &changes, &[SymptomKind::Unhealthy(alone), problem(Kind::NoMaster)]);
+    let findings = findings("", &changes, &[SymptomKind::Unhealthy(alone), effect]);
     let mut found = ids(&findings);
     found.sort_unstable();
-    assert_eq!(found, expected);
+    assert_eq!(found, [others, &["sentinels-share-id"]].concat());
 }
 
 #[rstest]

@@ -232,6 +232,11 @@ impl View {
     pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &Monitor)> {
         self.sentinels().flat_map(|(member, sentinel)| sentinel.monitors.iter().map(move |monitor| (member, monitor)))
     }
+
+    /// Whether the master that a Sentinel reports is a replica.
+    pub(crate) fn names_a_replica(&self, monitor: &Monitor) -> bool {
+        self.replicas().any(|(replica, _)| monitor.names(replica))
+    }
 }
 
 impl Member {

@@ -43,7 +43,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             "a Service that leads to replicas"
         } else if !lacks_master {
             return None;
-        } else if view.replicas().any(|(replica, _)| monitor.names(replica)) {
+        } else if view.names_a_replica(monitor) {
             "which is a replica"
         } else if !has_ip(view) && (has_ip(&context.observation.before.view) || context.later_views().any(has_ip)) {
             "the stale address of a pod that is gone"

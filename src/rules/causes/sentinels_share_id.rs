@@ -23,13 +23,12 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let view = context.view();
     let member = if context.is(&[ProblemKind::SentinelWithoutPeers]) {
         context.member()?
     } else {
-        // Each of them fails over by itself, so that one names a master which another has made a replica.
+        // They may have failed over one against the other before any fault, which makes this the first symptom.
         context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced])?;
-        context.monitors().find(|(_, monitor)| view.replicas().any(|(replica, _)| monitor.names(replica)))?.0
+        context.monitors().find(|(_, monitor)| context.view().names_a_replica(monitor))?.0
     };
     let ids = || context.observation.logs.iter().filter_map(|log| Some((&log.pod, log.find(Logged::SentinelId)?)));
     let (_, line) = ids().rfind(|(pod, _)| **pod == member.pod)?;
