@@ -15,7 +15,7 @@ type Header = FileHeader64<Little>;
 pub(super) struct Elf {
     /// Whether a loader starts it and looks for its libraries.
     pub(super) has_loader: bool,
-    /// The file's length without its debugging information, if that can be cut off.
+    /// The file's length without its symbols and debugging information, if they can be cut off.
     pub(super) without_debugging: Option<u64>,
     header: Header,
 }
@@ -28,7 +28,7 @@ impl Elf {
         let segments = header.program_headers(Little, data).ok().filter(|segments| !segments.is_empty())?;
         let ranges = segments.iter().map(|segment| segment.file_range(Little));
         let needed = end(ranges.chain([(header.e_phoff(Little), size_of_val(segments) as u64)]));
-        let can_cut = ends_with_debugging(header, data) == Some(true) && needed < data.len().ok()?;
+        let can_cut = ends_with_debugging(header, data, needed) == Some(true);
         let has_loader = segments.iter().any(|segment| segment.p_type(Little) == PT_INTERP);
         Some(Self { has_loader, without_debugging: can_cut.then_some(needed), header: *header })
     }
@@ -43,13 +43,18 @@ impl Elf {
     }
 }
 
-/// Whether there is debugging information, and nothing behind the sections: some programs carry their data there.
-fn ends_with_debugging<'d>(header: &Header, data: impl ReadRef<'d>) -> Option<bool> {
+/// Whether symbols or debugging information follow the `needed` bytes, and only what tools leave: some programs carry their data there.
+fn ends_with_debugging<'d>(header: &Header, data: impl ReadRef<'d>, needed: u64) -> Option<bool> {
+    const DEBUGGING: [&[u8]; 2] = [b".debug_", b".symtab"];
+    const OF_TOOLS: [&[u8]; 6] = [b".strtab", b".shstrtab", b".comment", b".note", b".gnu", b".ARM."];
     let sections = header.sections(Little, data).ok()?;
     let ranges = sections.iter().filter_map(|section| section.file_range(Little));
     let length = end(ranges.chain([(header.e_shoff(Little), size_of_val(sections.iter().as_slice()) as u64)]));
-    let mut names = sections.iter().filter_map(|section| sections.section_name(Little, section).ok());
-    Some(length == data.len().ok()? && names.any(|name| name.starts_with(b".debug_")))
+    let cut = sections.iter().filter(|section| end(section.file_range(Little).into_iter()) > needed);
+    let names: Vec<&[u8]> = cut.map(|section| sections.section_name(Little, section).ok()).collect::<Option<_>>()?;
+    let is_of = |starts: &[&[u8]], name: &[u8]| starts.iter().any(|start| name.starts_with(start));
+    let (debugging, others): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| is_of(&DEBUGGING, name));
+    Some(length == data.len().ok()? && !debugging.is_empty() && others.iter().all(|name| is_of(&OF_TOOLS, name)))
 }
 
 /// The end of the last of these offsets and sizes.

@@ -45,9 +45,13 @@ impl Scene {
 
     /// A dynamically linked program with debugging information. The shell of a machine may be neither.
     fn compiled(&self) -> PathBuf {
+        self.compiled_with("-g", "")
+    }
+
+    fn compiled_with(&self, flag: &str, more_source: &str) -> PathBuf {
         let (source, program) = (self.folder.path().join("main.c"), self.folder.path().join("compiled"));
-        fs::write(&source, "int main(void) { return 0; }\n").expect("written");
-        let status = std::process::Command::new("cc").args(["-g", "-o"]).arg(&program).arg(source).status();
+        fs::write(&source, format!("int main(void) {{ return 0; }}\n{more_source}")).expect("written");
+        let status = std::process::Command::new("cc").args([flag, "-o"]).arg(&program).arg(source).status();
         assert!(status.expect("cc is not in PATH: run ci/bootstrap").success());
         program
     }
@@ -251,8 +255,14 @@ fn an_archive_that_cannot_be_written_is_reported_with_its_path(scene: Scene) {
 }
 
 #[rstest]
-fn debugging_information_stays_here(scene: Scene) {
-    let path = scene.compiled();
+fn a_program_with_data_behind_its_segments_stays_whole(scene: Scene) {
+    let path = scene.compiled_with("-g", r#"__asm__(".pushsection payload, \"\"; .byte 1; .popsection");"#);
+    assert_eq!(program::Program::open(&path).expect("read").length, fs::metadata(&path).expect("there").len());
+}
+
+#[rstest]
+fn debugging_information_and_symbols_stay_here(scene: Scene, #[values("-g", "-g0")] flag: &str) {
+    let path = scene.compiled_with(flag, "");
     let program = program::Program::open(&path).expect("read");
     let copy = tempfile::NamedTempFile::new().expect("a temporary file");
     let length = io::copy(&mut program.content().expect("read"), &mut copy.as_file()).expect("copied");
