@@ -13,7 +13,7 @@ use crate::{
         FEW_WORKERS,
         image::{
             CLIENT_IMAGE, Image, Programs,
-            archive::{Archived, Contents},
+            archive::{Archived, Contents, Digested},
             build::add_tools,
         },
         kube::{
@@ -32,7 +32,7 @@ use std::{
     env,
     fs::File,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::task::spawn_blocking;
@@ -46,6 +46,10 @@ const LOAD: Duration = Duration::from_secs(600);
 /// Shows what containerd has under a name: the manifest's digest, which is Docker's id of an image where containerd keeps its images, and what
 /// it says, which has the id everywhere else. Run on a node.
 const MANIFEST: &str = r#"digest=$(ctr -n k8s.io images ls "$1" | grep -o 'sha256:[0-9a-f]*' | head -n 1); echo "$digest"; ctr -n k8s.io content get "$digest""#;
+/// Reads an archive into a node's containerd. `--local`, which older versions lack, halves the work. An image is unpacked where a pod first
+/// needs it, by whichever snapshotter the node uses.
+const IMPORT: &str =
+    r#"exec ctr -n k8s.io images import --all-platforms --no-unpack $(ctr images import --help | grep -ow -m 1 -e --local) -"#;
 /// Docker removes some containers.
 const DELETE: Duration = Duration::from_secs(120);
 
@@ -131,6 +135,15 @@ fn words<'a>(line: &'a str, name: &'a str, others: &[(&str, &'a str)]) -> Vec<&'
     line.split(' ').map(|word| if word == "NAME" { name } else { meant(word).unwrap_or(word) }).collect()
 }
 
+/// What is known of the images on the nodes without asking them.
+#[derive(Default)]
+struct Images {
+    /// The run has created the cluster, so the nodes have no image yet.
+    is_new: bool,
+    /// The digest of the layer with this program, once all nodes have it.
+    own_layer: Option<String>,
+}
+
 /// A cluster made for the run, or kept from another.
 pub struct Made {
     tool: &'static Tool,
@@ -145,6 +158,7 @@ pub struct Made {
     cores: usize,
     has_few_nodes: bool,
     paused: Mutex<Vec<String>>,
+    images: Mutex<Images>,
     debt: Mutex<Option<Debt>>,
 }
 
@@ -161,7 +175,7 @@ impl Made {
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (host, paused, debt) = (Arc::new(ThisHost::default()), Mutex::default(), Mutex::default());
-        Ok(Self { tool, program, docker, host, name, keep, folder, cores, has_few_nodes: false, paused, debt })
+        Ok(Self { tool, program, docker, host, name, keep, folder, cores, has_few_nodes: false, paused, images: Mutex::default(), debt })
     }
 
     /// The same with a few workers, if it has to be created.
@@ -218,6 +232,7 @@ impl Made {
             }
             return Err(error.context("no cluster could be made"));
         }
+        self.images().is_new = true;
         let server = format!("{}-{}-server-0", self.tool.name, self.name);
         for line in self.tool.set_up {
             self.docker.run(&words(line, &self.name, &[("SERVER", &server)]), CREATE).await?;
@@ -236,8 +251,15 @@ impl Made {
         Ok(nodes)
     }
 
-    /// Whether every node has an image with this id or layer under that full name: to bring one takes ten seconds. A node that does not answer is taken not to have it.
+    fn images(&self) -> MutexGuard<'_, Images> {
+        self.images.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether an earlier run has left an image with this id and full name on every node. A node that does not answer is taken to lack it.
     async fn has(&self, name: &str, id: &str) -> bool {
+        if self.images().is_new {
+            return false;
+        }
         let nodes = self.nodes().await.unwrap_or_default();
         let filter = format!("name=={name}");
         let manifests =
@@ -263,35 +285,32 @@ impl Made {
         let file = folder.path().join("image.tar");
         let (reference, own, to) = (image.to_owned(), env::current_exe()?, file.clone());
         let mut contents = spawn_blocking(move || Contents::of(&stand_in, &reference, busybox.as_deref(), Some(&own), &to)).await??;
-        if let Some(shared) = &contents.shared
-            && self.tool.takes_partial_archives
-            && self.has(&ImageRef::parse(CLIENT_IMAGE).full(), &shared.digest()).await
-        {
+        let own_layer = contents.shared.as_ref().map(Digested::digest);
+        if self.tool.takes_partial_archives && own_layer == self.images().own_layer {
             contents.shared = None;
         }
         let written = spawn_blocking(move || contents.write()).await??;
-        self.load(&file, &written).await
-    }
-
-    /// Imports one image at a time, on one node per core. More imports stall the API server, and with it running scenarios.
-    async fn import(&self, archive: &str) -> anyhow::Result<()> {
-        static IMPORT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-        let _turn = IMPORT.lock().await;
-        for nodes in self.nodes().await?.chunks(self.cores) {
-            if self.tool.name == KIND.name {
-                self.program.run(&["load", "image-archive", archive, "--name", &self.name, "--nodes", &nodes.join(",")], LOAD).await?;
-            } else {
-                try_join_all(nodes.iter().map(|node| self.import_on(node, archive))).await?;
-            }
+        self.load(&file, &written).await?;
+        if own_layer.is_some() {
+            self.images().own_layer = own_layer;
         }
         Ok(())
     }
 
-    /// `k3d image import` feeds all nodes from one stream, may close it early, and only logs the failure.
+    /// Imports one image at a time, on one node per core. More imports stall the API server, and with it running scenarios.
+    async fn import(&self, archive: &str) -> anyhow::Result<()> {
+        static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let _turn = TURN.lock().await;
+        for nodes in self.nodes().await?.chunks(self.cores) {
+            try_join_all(nodes.iter().map(|node| self.import_on(node, archive))).await?;
+        }
+        Ok(())
+    }
+
+    /// `kind load` takes twice the processor time. `k3d image import` feeds all nodes from one stream, may close it early, and only logs the failure.
     async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
         let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
-        let import = ["exec", "-i", node, "ctr", "-n", "k8s.io", "images", "import", "--all-platforms", "-"];
-        self.docker.run_with(input.into(), &import, LOAD).await
+        self.docker.run_with(input.into(), &["exec", "-i", node, "sh", "-c", IMPORT], LOAD).await
     }
 
     /// Saves an image of Docker for this machine's platform. With the containerd store, its index also names platforms that are not here.
@@ -452,6 +471,7 @@ esac
             cores: 1,
             has_few_nodes: false,
             paused: Mutex::default(),
+            images: Mutex::default(),
             debt: Mutex::default(),
         }
     }
