@@ -3,7 +3,7 @@
 use super::Problem;
 use crate::{
     manifest::Roles,
-    scenario::case::{Case, VARIANT, expected_time},
+    scenario::case::{Case, VARIANT, WAITS, expected_time},
     targets::Manner,
     verdicts::ShardScope,
 };
@@ -53,7 +53,7 @@ pub(super) fn flag_of_variable() -> Result<Option<String>, Problem> {
 type Unit = (String, String);
 
 fn unit(case: &Case) -> Unit {
-    (case.subject.system.name.clone(), case.tagged_event().map_or(case.guarantee.as_str(), |event| event.name()).to_owned())
+    (case.subject.system.name.clone(), case.test_id().to_owned())
 }
 
 /// The load of the ordinary scenarios, and that of the variants. Each is balanced, because `cargo test` runs only one of the two.
@@ -110,7 +110,7 @@ impl Split {
 async fn load_of(case: &Case) -> u128 {
     let pods = match case.manner() {
         Manner::Disturbs => PODS_AT_ONCE,
-        Manner::Changes if !case.is_tagged("waits") => case.subject.weight().await.min(PODS_AT_ONCE),
+        Manner::Changes if !case.is_tagged(WAITS) => case.subject.weight().await.min(PODS_AT_ONCE),
         _ => 1,
     };
     (expected_time(case).await.as_millis() * pods as u128).max(1)

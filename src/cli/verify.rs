@@ -278,10 +278,12 @@ impl Verify {
         let origins = if has_page { session.origins(&what) } else { Vec::new() };
         let (mut plan, mut cases, others) = select(&session);
         let shard = split.as_ref().map(|split| session.wait_for(split.scope(&others)));
-        let mut demand = session.demand(&cases);
+        let mut demand = session.provider().can_remove_nodes().then(|| session.demand(&cases));
         let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
-            demand.finish(index);
-            session.announce(&demand);
+            if let Some(demand) = &mut demand {
+                demand.finish(index);
+                session.announce(demand);
+            }
             let is_its_event = |event| cases[index].tagged_event() == Some(event);
             // Only the whole run can leave a limit unmeasured.
             let judge = |scenarios| {

@@ -16,10 +16,14 @@ impl Config {
     }
 }
 
-/// What may be a path in the step `the command "…" is run on this machine`. Each begins behind its last `..`, `.` or variable.
+/// The command of the step `the command "…" is run on this machine`, with its quotes. `gate` admits that step by its whole text.
+pub(crate) fn local_command(step: &str) -> Option<&str> {
+    Some(step.strip_prefix("the command ")?.rsplit_once(" is run on this machine")?.0)
+}
+
+/// What may be a path in a step that runs a local command. Each begins behind its last `..`, `.` or variable.
 pub(crate) fn paths_of_command(step: &str) -> BTreeSet<PathBuf> {
-    let command = step.strip_prefix("the command ").and_then(|rest| rest.rsplit_once(" is run on this machine"));
-    let quoted = command.map_or("", |(command, _)| command).split(['"', '\'', '\\']);
+    let quoted = local_command(step).unwrap_or_default().split(['"', '\'', '\\']);
     let words = quoted.clone().flat_map(|text| text.split(|letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter)));
     let path = |word: &str| -> PathBuf {
         let parts: Vec<&str> = word.rsplit('/').take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$')).collect();

@@ -22,7 +22,7 @@ pub(super) struct Test {
 impl Test {
     fn of(case: &Case, place: &Place) -> Self {
         let is_variant = case.is_tagged(VARIANT);
-        let id = case.tagged_event().map_or(case.guarantee.as_str(), |event| event.name());
+        let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
         Self { name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name), is_variant }
     }

@@ -3,7 +3,7 @@
 use super::{diff::Diff, digest::digest, request::Request, version::Version};
 use crate::{
     base::trust::Trust,
-    config_file::{Config, paths_of_command},
+    config_file::{Config, local_command, paths_of_command},
     manifest::{
         Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
         inputs::{InputGraph, Inputs},
@@ -214,7 +214,7 @@ fn record_scripts(system: &System, trust: &Trust) {
     };
     let mut scripts: Vec<String> =
         steps().filter(|step| step.value.starts_with("the document's ")).filter_map(|step| step.docstring.clone()).collect();
-    scripts.extend(steps().map(|step| step.value.clone()).filter(|text| crate::scenario::steps::own::is_local_command(text)));
+    scripts.extend(steps().map(|step| step.value.clone()).filter(|text| local_command(text).is_some()));
     trust.record_named(steps().flat_map(|step| paths_of_command(&step.value)).collect());
     if steps().any(|step| step.value.starts_with("the runbook's ") || step.value == "Redis has a certificate") {
         let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());

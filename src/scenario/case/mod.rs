@@ -18,8 +18,8 @@ use crate::{
 use async_trait::async_trait;
 pub(crate) use demand::Demand;
 pub(crate) use estimate::expected_time;
-pub(crate) use sharing::order_on;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
+pub(crate) use sharing::{WAITS, order_on};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};
@@ -268,6 +268,11 @@ impl Case {
     #[must_use]
     pub(crate) fn tagged_event(&self) -> Option<survival::Event> {
         self.scenario.tags.iter().find_map(|tag| tag.parse().ok()).filter(|_| self.is_generic())
+    }
+
+    /// Its event, or else its guarantee: the cases of one system that have the same make up one test, and stay in one shard.
+    pub(crate) fn test_id(&self) -> &str {
+        self.tagged_event().map_or(self.guarantee.as_str(), |event| event.name())
     }
 
     /// A short name for logs, namespaces and folders: letters, digits and hyphens.

@@ -22,7 +22,7 @@ pub const DISRUPTIVE: &str = "disruptive";
 /// The tag of scenarios that change nothing of the deployment they look at, keys and tenants of their own apart, so that one serves them all.
 pub const SHARED: &str = "shared";
 /// The tag of scenarios that spend their time waiting for what fields and defaults impose: they take no work from others, and begin beside them.
-const WAITS: &str = "waits";
+pub(crate) const WAITS: &str = "waits";
 /// So many pods of an event count as one: without applications and exporters, they mostly wait for their probes.
 pub(super) const PODS_OF_AN_EVENT: usize = 3;
 /// Words of the steps that need the cluster for themselves, also without the tag.

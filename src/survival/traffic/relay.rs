@@ -12,9 +12,6 @@ use tokio::{
     sync::broadcast,
 };
 
-/// Short, because a packet to a pod that has gone gets no answer, and the next attempt may reach the new one.
-const LIMITS: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
-
 impl Client {
     /// Passes bytes between the socket and the endpoint until one of them closes, or until `deposed` names the server that it reached.
     ///
@@ -26,7 +23,7 @@ impl Client {
         endpoint: &Endpoint,
         deposed: broadcast::Receiver<SocketAddr>,
     ) -> Result<(), TrafficError> {
-        let op = Op::Relay { address: self.seen(endpoint), limits: LIMITS };
+        let op = Op::Relay { address: self.seen(endpoint), limits: Limits::THROUGH_SERVICE };
         let mut records = self.link.ask(format!("relaying to {endpoint}"), op).await?;
         let passed = self.pass_on(&mut socket, &mut records, deposed).await;
         drop(socket);

@@ -25,11 +25,6 @@ use std::{
 
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Whether a step runs a command on this machine. `gate` admits it by its whole text.
-pub(crate) fn is_local_command(step: &str) -> bool {
-    step.starts_with("the command ") && step.contains(" is run on this machine")
-}
-
 #[derive(Clone)]
 pub(crate) struct LocalCommand {
     runbook: Runbook,

@@ -8,6 +8,7 @@ mod worker;
 
 use crate::{
     base::wait::at_most,
+    config_file::local_command,
     plan::spec::Line,
     scenario::{
         protocol::{Ask, Hidden, Refusal, Reply, answer},
@@ -15,7 +16,7 @@ use crate::{
     },
     verdicts::step_and_message,
 };
-pub(crate) use command::{LocalCommand, is_local_command};
+pub(crate) use command::LocalCommand;
 use cucumber::{
     gherkin,
     step::{Collection, Context, Location},
@@ -56,7 +57,7 @@ fn run_rust_step(world: &mut World, Context { step, .. }: Context) -> LocalBoxFu
 impl Stage {
     /// Whether the scenario has code of the team, which may use any application.
     pub(in crate::scenario::steps) fn has_own_code(&self) -> bool {
-        self.case.scenario.steps.iter().any(|step| is_local_command(&step.value) || RustStep::of(step).is_some())
+        self.case.scenario.steps.iter().any(|step| local_command(&step.value).is_some() || RustStep::of(step).is_some())
     }
 }
 

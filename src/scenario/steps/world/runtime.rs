@@ -19,9 +19,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Short, because a packet to a pod that has gone gets no answer, and the next attempt may reach the new one.
-const THROUGH_SERVICE: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
-
 /// A running Redis or Sentinel, with its address and login.
 #[derive(Clone, Debug)]
 pub(in crate::scenario::steps) struct Instance {
@@ -156,7 +153,7 @@ impl World {
             return Ok(());
         };
         let poll = || async {
-            let reply = run.deployment.client.command_within(&service, &["PING"], THROUGH_SERVICE).await?;
+            let reply = run.deployment.client.command_within(&service, &["PING"], Limits::THROUGH_SERVICE).await?;
             // The login may be forbidden to send PING.
             Ok(if reply.is_pong() || reply.to_string().contains("NOPERM") { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
         };
