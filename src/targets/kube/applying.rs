@@ -23,21 +23,9 @@ use std::collections::BTreeSet;
 const MANAGER: &str = "redis-conformance";
 
 impl Scenario {
-    /// Applies a set, and meanwhile tries whether the cluster enforces its policies and budgets.
+    /// Applies a set: what others live in first.
     pub(super) async fn apply_all(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         self.fits(objects)?;
-        // The trial runs in the one namespace too, where the set's own policies would stand in its way.
-        if self.cluster.given.lent.is_some() {
-            self.not_enforced(objects).await;
-        }
-        let (not_enforced, applied) = join(self.not_enforced(objects), self.put_all(objects)).await;
-        let (mut applied, mut seen) = (applied?, BTreeSet::new());
-        applied.remarks.splice(..0, not_enforced);
-        applied.remarks.retain(|remark| seen.insert(remark.clone()));
-        Ok(applied)
-    }
-
-    async fn put_all(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         let mut applied = Applied::default();
         self.remember_events().await?;
         for object in objects {
@@ -48,7 +36,10 @@ impl Scenario {
             let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "default" } });
             self.put(&Object::made(namespace, Place::default()), &BTreeSet::new(), &mut applied).await?;
         }
-        self.judge_images(objects, &mut applied).await?;
+        // Tried before the set is there, whose own policies would stand in the way.
+        let (remarks, judged) = join(self.not_enforced(objects), self.judge_images(objects, &mut applied)).await;
+        judged?;
+        applied.remarks.extend(remarks);
         let absent = applied.without_program.iter().map(|without| without.image.clone()).collect();
         // What others live in or name comes first; everything else may be in any order.
         let rank = |object: &&Object| match object.kind() {
@@ -67,6 +58,8 @@ impl Scenario {
                 || async { Ok::<_, TargetError>(self.get(&object.key()).await?.map_or(Look::NotYet("it is missing".into()), Look::Ready)) };
             Until::within(GONE).on(self.changes()).met(format!("the operator to make {}", object.key()), poll).await?;
         }
+        let mut seen = BTreeSet::new();
+        applied.remarks.retain(|remark| seen.insert(remark.clone()));
         Ok(applied)
     }
 
