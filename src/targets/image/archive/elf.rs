@@ -43,7 +43,7 @@ impl Elf {
     }
 }
 
-/// Whether symbols or debugging information follow the `needed` bytes, and only what tools leave: some programs carry their data there.
+/// Whether symbols or debugging information follow the `needed` bytes. Some programs carry their data there, and must stay whole.
 fn ends_with_debugging<'d>(header: &Header, data: impl ReadRef<'d>, needed: u64) -> Option<bool> {
     const DEBUGGING: [&[u8]; 2] = [b".debug_", b".symtab"];
     const OF_TOOLS: [&[u8]; 6] = [b".strtab", b".shstrtab", b".comment", b".note", b".gnu", b".ARM."];

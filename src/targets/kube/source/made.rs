@@ -46,10 +46,10 @@ const LOAD: Duration = Duration::from_secs(600);
 /// Shows what containerd has under a name: the manifest's digest, which is Docker's id of an image where containerd keeps its images, and what
 /// it says, which has the id everywhere else. Run on a node.
 const MANIFEST: &str = r#"digest=$(ctr -n k8s.io images ls "$1" | grep -o 'sha256:[0-9a-f]*' | head -n 1); echo "$digest"; ctr -n k8s.io content get "$digest""#;
-/// Reads an archive into a node's containerd. `--local`, which older versions lack, halves the work. An image is unpacked where a pod first
-/// needs it, by whichever snapshotter the node uses.
-const IMPORT: &str =
-    r#"exec ctr -n k8s.io images import --all-platforms --no-unpack $(ctr images import --help | grep -ow -m 1 -e --local) -"#;
+/// Reads an archive into a node's containerd, and unpacks it with the snapshotter that kind has chosen, or else the default one.
+/// `--local`, which older versions lack, halves the work.
+const IMPORT: &str = r#"snapshotter=$(grep -s -m 1 '^ *snapshotter = ' /etc/containerd/config.toml | cut -d '"' -f 2)
+exec ctr -n k8s.io images import --all-platforms --snapshotter="$snapshotter" $(ctr images import --help | grep -ow -m 1 -e --local) -"#;
 /// Docker removes some containers.
 const DELETE: Duration = Duration::from_secs(120);
 
@@ -138,7 +138,7 @@ fn words<'a>(line: &'a str, name: &'a str, others: &[(&str, &'a str)]) -> Vec<&'
 /// What is known of the images on the nodes without asking them.
 #[derive(Default)]
 struct Images {
-    /// The run has created the cluster, so the nodes have no image yet.
+    /// The run has created the cluster, so no earlier run has left an image.
     is_new: bool,
     /// The digest of the layer with this program, once all nodes have it.
     own_layer: Option<String>,
@@ -313,11 +313,10 @@ impl Made {
         self.docker.run_with(input.into(), &["exec", "-i", node, "sh", "-c", IMPORT], LOAD).await
     }
 
-    /// Saves an image of Docker for this machine's platform. With the containerd store, its index also names platforms that are not here.
-    async fn save(&self, image: &str, archive: &str) -> anyhow::Result<()> {
-        let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT).await?;
+    /// Saves an image of Docker for one platform. With the containerd store, its index also names platforms that are not here.
+    async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
         // Docker before 28 lacks the flag.
-        if let Err(error) = self.docker.run(&["save", "--platform", platform.trim(), "--output", archive, image], LOAD).await {
+        if let Err(error) = self.docker.run(&["save", "--platform", platform, "--output", archive, image], LOAD).await {
             tracing::debug!("the image is saved with all platforms: {error:#}");
             self.docker.run(&["save", "--output", archive, image], LOAD).await?;
         }
@@ -386,10 +385,14 @@ impl Source for Made {
             Ok(id) => id,
             Err(reason) => return Ok(Err(reason)),
         };
+        let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT).await?;
+        // The nodes get one platform, which has an id of its own. A Docker that lacks the flag saves all.
+        let inspect = ["image", "inspect", "--platform", platform.trim(), "--format", "{{.ID}}", image];
+        let id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(id);
         if !self.has(&reference.full(), id.trim()).await {
             let folder = tempfile::tempdir()?;
             let archive = folder.path().join("image.tar").display().to_string();
-            self.save(image, &archive).await?;
+            self.save(image, platform.trim(), &archive).await?;
             self.import(&archive).await?;
         }
         Ok(Ok(()))
@@ -514,6 +517,16 @@ esac
             let imported = fs::read_to_string(folder.path().join(format!("imported-on-{node}"))).ok();
             assert_eq!(imported.as_deref(), is_imported.then_some("layers"));
         }
+    }
+
+    #[tokio::test]
+    async fn a_new_cluster_is_not_asked_for_its_images() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let source = source(&K3D, "macos", folder.path());
+        source.get(&Journal::begin_in(&folder.path().join("journals"), "r").expect("begins")).await.expect("made");
+        source.bring("redis:7", None).await.expect("brought").expect("in Docker");
+        let calls = calls(folder.path());
+        assert!(calls.contains("exec -i node-1") && !calls.contains("exec node-1"), "{calls}");
     }
 
     #[tokio::test]
