@@ -16,6 +16,7 @@ mod measures;
 mod official;
 mod operator;
 mod refusals;
+mod repeated;
 #[path = "../support/report.rs"]
 mod report;
 mod sized;
@@ -50,6 +51,8 @@ const ALL: &[Test] = &[
     ("on_kind::a_stuck_worker_is_found", Own(alone::finds_a_stuck_worker)),
     ("on_kind::an_application_that_was_built_here_runs", Own(alone::runs_a_built_application)),
     ("on_kind::helm_deletes_a_moved_claim_where_gate_says_so", Own(helm::moves_a_claim)),
+    ("on_kind::a_scenario_finds_nothing_of_the_one_before", Common(repeated::inherits_nothing)),
+    ("on_kind::a_kept_cluster_gets_no_image_twice", Common(repeated::loads_no_image_twice)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),
     ("on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for", Common(existing::is_used)),
     ("on_kind::an_existing_namespace_is_left_as_it_was", Common(existing::is_lent_a_namespace)),
