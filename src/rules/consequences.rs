@@ -1,7 +1,11 @@
 //! Decides which symptoms only follow from another one.
 
 use crate::{
-    rules::{causes::last_error, context::Context},
+    rules::{
+        Rule,
+        causes::{self, last_error},
+        context::Context,
+    },
     survival::{
         result::SymptomKind,
         view::{Member, ProblemKind as Kind},
@@ -47,7 +51,7 @@ fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
         && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
-/// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no other vote. Each then fails over by itself.
+/// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no other vote to fail over.
 fn sentinels_act_alone(root: &Context<'_>) -> bool {
     let alone = root
         .view()
@@ -58,27 +62,29 @@ fn sentinels_act_alone(root: &Context<'_>) -> bool {
         && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
 }
 
-/// Whether failovers that contradict each other explain the symptom. What a rule blames on the disk or on a login has a cause of its own.
-fn is_of_rival_failovers(effect: &Context<'_>, has_known_cause: bool) -> bool {
+/// Whether failovers that contradict each other explain the symptom, of which this rule confirms a cause if it is taken alone.
+fn is_of_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
     let roles =
         [Kind::NoMaster, Kind::SeveralMasters, Kind::ReplicaNotSynced, Kind::RefusesWrites, Kind::SentinelWithoutMaster, Kind::ClientsFail];
     let view = effect.view();
-    let has_wrong_roles = view.masters().count() != 1 || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor));
-    let is_refused = || effect.is(&[Kind::ReplicaNotSynced]) && last_error(effect).is_some_and(|line| Logged::LoginRefused.is_in(line));
-    match effect.symptom.kind {
-        SymptomKind::NotRecovered(_) => effect.is(&roles) && (has_wrong_roles || !has_known_cause) && !is_refused(),
-        SymptomKind::LostInFlight { two_masters, .. } => two_masters || !has_known_cause,
-        SymptomKind::Lost { .. } => !has_known_cause,
-        _ => false,
-    }
+    let has_wrong_roles = match effect.symptom.kind {
+        SymptomKind::NotRecovered(_) if effect.is(&roles) => {
+            view.masters().count() != 1 || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
+        }
+        SymptomKind::LostInFlight { two_masters, .. } => two_masters,
+        SymptomKind::Lost { .. } => false,
+        _ => return false,
+    };
+    // At an upgrade, the Sentinels were those of the old manifests.
+    !effect.observation.is_upgrade() && rule.is_none_or(|rule| has_wrong_roles && causes::OF_ROLES.contains(&rule.id))
 }
 
-/// Whether `root`, which sorts earlier, explains `effect`. `has_known_cause`: a rule confirms a cause of `effect` alone.
-pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, has_known_cause: bool) -> bool {
+/// Whether `root`, which sorts earlier, explains `effect`. `rule` confirms a cause of `effect` alone.
+pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Rule>) -> bool {
     let Some(cause) = root.problem() else {
         return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);
     };
-    if sentinels_act_alone(root) && is_of_rival_failovers(effect, has_known_cause) {
+    if sentinels_act_alone(root) && is_of_rival_failovers(effect, rule) {
         return true;
     }
     let of_sentinel = root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);

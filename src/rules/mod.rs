@@ -135,9 +135,14 @@ fn explain_symptoms(facts: &Facts<'_>, observation: &Observation, symptoms: &[Sy
     let mut explained: Vec<(&Context<'_>, usize)> = Vec::new();
     for context in &contexts {
         let confirmed = causes::RULES.iter().find_map(|rule| Some((rule, (rule.confirm)(context)?)));
+        let rule = confirmed.as_ref().map(|(rule, _)| *rule);
         // A known cause is never folded into an unknown one.
         let mut roots = explained.iter().filter(|(_, index)| confirmed.is_none() || !is_unexplained(&drafts[*index].finding));
-        let index = if let Some((_, index)) = roots.find(|(root, _)| consequences::follows(context, root, confirmed.is_some())) {
+        let index = if let Some((_, index)) = roots.find(|(root, _)| consequences::follows(context, root, rule)) {
+            if matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
+                let Finding { text, place, .. } = &drafts[*index].finding;
+                push_new(&mut causes, Cause { text: text.trim_end_matches('.').to_owned(), place: place.clone() });
+            }
             *index
         } else {
             let (rule, explanation) = confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, unknown(context)));

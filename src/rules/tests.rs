@@ -10,6 +10,7 @@ use crate::{
 };
 use rstest::rstest;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 #[test]
 fn the_page_of_rules_is_current() {
@@ -55,8 +56,12 @@ spec:
 ";
 const PASSWORD: &str = "args: [--requirepass, example]";
 
-/// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation to values. The last symptom is an error.
 fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding> {
+    diagnosis(fields, changes, kinds).findings
+}
+
+/// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation to values. The last symptom is an error.
+fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Diagnosis {
     let set = ManifestSet::parse(&MANIFESTS.replace("FIELDS", fields), "r.yaml").unwrap();
     let roles = Roles::of(&set);
     let workload = roles.redis[0].server.id.workload.to_string();
@@ -86,7 +91,6 @@ fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding
         &serde_json::from_value(observation).unwrap(),
         &symptoms,
     )
-    .findings
 }
 
 fn ids(findings: &[Finding]) -> Vec<&str> {
@@ -104,53 +108,70 @@ fn saved_at(second: u8) -> Value {
 const LOST: SymptomKind = SymptomKind::Lost { shard: 0 };
 const NOT_PROMOTED: SymptomKind = SymptomKind::NotPromoted { fault: 0 };
 
-#[rstest]
-#[case(Kind::SentinelWithoutMaster, "1", "sentinels-share-id")]
-#[case(Kind::SentinelWithoutMaster, "2", "sentinel-monitors-wrong-address")]
-#[case(Kind::ReplicaNotSynced, "1", "sentinels-share-id")]
-#[case(Kind::ReplicaNotSynced, "2", "cause-unknown")]
-fn sentinels_with_one_id_explain_a_monitored_replica(#[case] kind: Kind, #[case] other_id: &str, #[case] id: &str) {
-    let log =
-        |pod, id| json!({"pod": pod, "container": "sentinel", "lines": [format!("1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is {id}")]});
-    let changes = json!({"REDIS/state/redis": {"follows": "c", "link_up": true}, "/logs": [log("s", "1"), log("t", other_id)]});
-    assert_eq!(ids(&findings("", &changes, &[problem(kind)])), [id]);
+fn sentinel(pod: &str, monitor: &Value) -> Value {
+    json!({"workload": "Deployment default/redis", "pod": pod, "container": "sentinel", "is_sentinel": true,
+        "state": {"sentinel": {"monitors": [monitor]}}})
+}
+
+fn sentinel_log(pod: &str, id: &str) -> Value {
+    json!({"pod": pod, "container": "sentinel", "lines": [format!("1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is {id}")]})
 }
 
 #[rstest]
-#[case::each_fails_over_alone(1, &["c"], problem(Kind::NoMaster), true, &[])]
-#[case::none_has_a_quorum(2, &["c"], problem(Kind::NoMaster), true, &["no-master"])]
-#[case::none_knows_a_replica(1, &[], problem(Kind::NoMaster), true, &["no-master"])]
-#[case::a_loss_without_another_cause(1, &["c"], LOST, true, &[])]
-#[case::a_loss_without_a_failover(2, &["c"], LOST, true, &["cause-unknown"])]
-#[case::a_loss_with_a_cause_of_its_own(1, &["c"], LOST, false, &["persistence-off"])]
-fn wrong_roles_and_losses_follow_from_sentinels_that_act_alone(
+#[case(Kind::SentinelWithoutMaster, "b", ("t", "1"), "sentinels-share-id")]
+#[case(Kind::SentinelWithoutMaster, "b", ("t", "2"), "sentinel-monitors-wrong-address")]
+#[case::its_predecessor(Kind::SentinelWithoutMaster, "b", ("gone", "1"), "sentinel-monitors-wrong-address")]
+#[case::in_its_own_pod(Kind::SentinelWithoutMaster, "127.0.0.1", ("t", "1"), "sentinel-monitors-wrong-address")]
+#[case(Kind::ReplicaNotSynced, "b", ("t", "1"), "sentinels-share-id")]
+#[case(Kind::ReplicaNotSynced, "b", ("t", "2"), "cause-unknown")]
+fn sentinels_with_one_id_explain_a_monitored_replica(
+    #[case] kind: Kind,
+    #[case] host: &str,
+    #[case] other: (&str, &str),
+    #[case] id: &str,
+) {
+    let changes = json!({"REDIS/state/redis": {"follows": "c", "link_up": true}, "MONITOR/host": host,
+        "/after/view/members/2": sentinel("t", &json!({"host": host})), "/logs": [sentinel_log("s", "1"), sentinel_log(other.0, other.1)]});
+    assert_eq!(ids(&findings("", &changes, &[problem(kind)])), [id]);
+}
+
+/// Diagnoses a symptom of Sentinels that share an id and monitor `a`.
+fn beside_a_shared_id(quorum: u64, replicas: &[&str], effect: SymptomKind, changes: &Value) -> Diagnosis {
+    let monitor = json!({"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas});
+    let mut all = json!({"/before/view/members/1": sentinel("s", &monitor), "/before/view/members/2": sentinel("t", &monitor),
+        "/logs/0/lines": saved_at(4), "/logs/2": sentinel_log("s", "1"), "/logs/3": sentinel_log("t", "1")});
+    all.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    let (pod, container) = ("s".into(), "sentinel".into());
+    let alone = Problem { kind: Kind::SentinelWithoutPeers, workload: String::new(), pod, container, text: "seen".into() };
+    diagnosis("", &all, &[SymptomKind::Unhealthy(alone), effect])
+}
+
+#[rstest]
+#[case::each_fails_over_alone(1, &["c"], problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}), None)]
+#[case::none_has_a_quorum(2, &["c"], problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}), Some("no-master"))]
+#[case::none_knows_a_replica(1, &[], problem(Kind::NoMaster), json!({"REDIS/state/redis/follows": "b"}), Some("no-master"))]
+#[case::the_roles_are_right(1, &["c"], problem(Kind::SentinelWithoutMaster), json!({"MONITOR/host": "localhost"}), Some("sentinel-monitors-wrong-address"))]
+#[case::two_masters_lose_writes(1, &["c"], SymptomKind::LostInFlight { shard: 0, two_masters: true }, json!({"/before/view/members/3": {"pod": "c", "state": {"redis": {"follows": "a"}}}}), None)]
+#[case::a_loss_without_a_failover(2, &["c"], LOST, json!({}), Some("cause-unknown"))]
+#[case::a_loss_at_an_upgrade(1, &["c"], LOST, json!({"/event": "upgrade"}), Some("cause-unknown"))]
+#[case::a_loss_with_a_cause_of_its_own(1, &["c"], LOST, json!({"/shards/0/persistence/snapshots": false}), Some("persistence-off"))]
+fn only_wrong_roles_follow_from_sentinels_that_act_alone(
     #[case] quorum: u64,
     #[case] replicas: &[&str],
     #[case] effect: SymptomKind,
-    #[case] saves: bool,
-    #[case] others: &[&str],
+    #[case] changes: Value,
+    #[case] other: Option<&str>,
 ) {
-    let log = |pod| json!({"pod": pod, "container": "sentinel", "lines": ["1:X 01 Jan 2026 10:00:05.000 * Sentinel ID is 1"]});
-    let sentinel = |pod| {
-        json!({"workload": "Deployment default/redis", "pod": pod, "container": "sentinel", "is_sentinel": true,
-        "state": {"sentinel": {"monitors": [{"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas}]}}})
-    };
-    let mut changes = json!({"/before/view/members/1": sentinel("s"), "/before/view/members/2": sentinel("t"),
-        "/shards/0/persistence/snapshots": saves, "/logs/0/lines": saved_at(4), "/logs/2": log("s"), "/logs/3": log("t")});
-    if effect != LOST {
-        changes["REDIS/state/redis/follows"] = "b".into();
-    }
-    let alone = Problem {
-        kind: Kind::SentinelWithoutPeers,
-        workload: String::new(),
-        pod: "s".into(),
-        container: "sentinel".into(),
-        text: "seen".into(),
-    };
-    let findings = findings("", &changes, &[SymptomKind::Unhealthy(alone), effect]);
-    let mut found = ids(&findings);
-    found.sort_unstable();
-    assert_eq!(found, [others, &["sentinels-share-id"]].concat());
+    let findings = beside_a_shared_id(quorum, replicas, effect, &changes).findings;
+    let expected = BTreeSet::from_iter(other.into_iter().chain(["sentinels-share-id"]));
+    assert_eq!(BTreeSet::from_iter(ids(&findings)), expected);
+}
+
+#[test]
+fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
+    let Diagnosis { findings, causes } = beside_a_shared_id(1, &["c"], LOST, &json!({}));
+    assert_eq!(ids(&findings), ["sentinels-share-id"]);
+    assert!(matches!(&causes[..], [cause] if cause.text.contains("the same id")), "{causes:?}");
 }
 
 #[rstest]

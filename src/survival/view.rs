@@ -281,6 +281,11 @@ impl Monitor {
         !member.is_sentinel && (member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id))
     }
 
+    /// Whether the address is another server in every pod.
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        matches!(self.host.as_str(), "127.0.0.1" | "localhost" | "::1")
+    }
+
     /// The votes that this Sentinel needs to lead a failover.
     pub(crate) fn votes_needed(&self) -> u64 {
         self.quorum.max(self.other_sentinels.div_ceil(2) + 1)

@@ -115,6 +115,19 @@ pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE
 pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
 
 /// The first rule that confirms a symptom explains it.
+/// The ids of the causes that are wrong roles themselves, or their direct effect.
+pub(super) const OF_ROLES: [&str; 9] = [
+    clients_cannot_connect::RULE.id,
+    independent_masters::RULE.id,
+    no_master::RULE.id,
+    replica_cannot_connect::RULE.id,
+    replica_follows_old_master::RULE.id,
+    second_master::RULE.id,
+    sentinel_monitors_wrong_address::RULE.id,
+    split_brain_writes::RULE.id,
+    too_few_replicas_to_write::RULE.id,
+];
+
 pub(super) const RULES: &[Rule] = &[
     cluster_not_formed::RULE,
     image_not_available::RULE,

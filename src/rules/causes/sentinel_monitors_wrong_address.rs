@@ -37,7 +37,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             context.facts.server_of(member).services.iter().any(|service| host.split('.').next() == Some(&service.key.name))
         };
         let has_ip = |view: &View| view.members.iter().any(|member| member.ip == host);
-        let what = if matches!(host, "127.0.0.1" | "localhost" | "::1") {
+        let what = if monitor.is_on_loopback() {
             "which is another server in every pod"
         } else if view.replicas().any(|(replica, _)| behind(replica)) {
             "a Service that leads to replicas"

@@ -10,7 +10,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "sentinels-share-id",
     category: Category::Sentinel,
-    explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the same id never meet, so they have no quorum.",
+    explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the same id never meet, so they have no quorum. \
+        With a quorum of 1, each fails over by itself.",
     fix: "Remove `sentinel myid` from the file that they share, or derive it from the pod's name.",
     confirm,
     check,
@@ -28,11 +29,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         // They may have failed over one against the other before any fault, which makes this the first symptom.
         context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced])?;
-        context.monitors().find(|(_, monitor)| context.view().names_a_replica(monitor))?.0
+        context.monitors().find(|(_, monitor)| !monitor.is_on_loopback() && context.view().names_a_replica(monitor))?.0
     };
     let ids = || context.observation.logs.iter().filter_map(|log| Some((&log.pod, log.find(Logged::SentinelId)?)));
     let (_, line) = ids().rfind(|(pod, _)| **pod == member.pod)?;
-    ids().find(|(pod, other)| **pod != member.pod && logs::message(other) == logs::message(line))?;
+    // A pod that is gone may have left its config file to this one.
+    let is_other = |pod: &str| pod != member.pod && context.view().sentinels().any(|(other, _)| other.pod == pod);
+    ids().find(|(pod, other)| is_other(pod) && logs::message(other) == logs::message(line))?;
     let server = context.facts.server_of(member);
     let explanation = Explanation::new(server, "the Sentinels have the same id, so they do not see each other");
     Some(explanation.at(context.facts.mention(server, &["myid"])).quote(line))

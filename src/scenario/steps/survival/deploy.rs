@@ -47,9 +47,9 @@ impl World {
             tokio::select! {
                 deployed = &mut deployed => deployed,
                 // A start that gets this far and takes longer is not awaited twice.
-                ready = pods_are_ready(target.as_ref(), &redis.workload, wanted), if lead.is_some() => {
+                Ok(()) = pods_are_ready(target.as_ref(), &redis.workload, wanted), if lead.is_some() => {
                     lead.take().into_iter().for_each(|mut lead| *lead = FirstStart::Done);
-                    deployed.await.and(ready)
+                    deployed.await
                 }
             }
         };
@@ -76,7 +76,13 @@ impl World {
         {
             return (FirstStart::Done, None);
         }
-        let state = case.subject.first_start(case.redis, case.repetition).lock_owned().await;
+        let mut turn = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
+        // The first event has a limit of its own.
+        let state = loop {
+            if let Some(state) = wait::at_most(self.stage.default_timeout(), "the deployment of the first event", &mut turn).await {
+                break state;
+            }
+        };
         (state.clone(), matches!(*state, FirstStart::Open).then_some(state))
     }
 
