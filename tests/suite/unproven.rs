@@ -145,3 +145,48 @@ fn a_backup_counts_only_if_a_new_redis_finds_the_data_in_it(#[case] before: &str
     let result = scenario(&redis("args: [--port, '7000', --requirepass, 'two words', --dbfilename, b.rdb]", ""), &steps);
     assert!(result["outcome"] == outcome && result["steps"].to_string().contains("a new Redis"), "{result:#}");
 }
+
+/// The append-only file is on, and the start script deletes it.
+const FORGETS: &str = "command: [sh, -c, 'rm -rf /data/*; exec redis-server --appendonly yes --appendfsync always --protected-mode no'], \
+    volumeMounts: [{name: data, mountPath: /data}]";
+const CLAIM: &str =
+    "  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]";
+const PROCEDURE: &str = "When the document's procedure is run\n\"\"\"\nkubectl delete pod -n $NAMESPACE $REDIS_POD\n\"\"\"";
+const WRITTEN: &str = "Given clients have written keys";
+
+#[rstest::rstest]
+#[case::after_a_procedure(&[WRITTEN, PROCEDURE], true)]
+#[case::flushed_before_the_writes(&["And \"FLUSHALL\" is sent to the master", WRITTEN, "When Redis is deleted"], true)]
+#[case::another_database_flushed(&[WRITTEN, "And \"FLUSHDB\" is sent to the master in database 1", "When Redis is deleted"], true)]
+#[case::flushed_on_purpose(&[WRITTEN, "And \"FLUSHDB\" is sent to the master", "When Redis is deleted"], false)]
+fn a_loss_that_no_step_asks_about_is_a_warning(#[case] steps: &[&str], #[case] is_reported: bool) {
+    let steps = [&["Given Redis runs"], steps, &["Then Redis recovers within 60 seconds"]].concat();
+    let feature = format!("Feature: Own\n@OWN-1\nRule: It holds\nScenario: one\n{}\n", steps.join("\n"));
+    let report = verify(&redis(FORGETS, CLAIM), Some(&feature), &[]);
+    assert_eq!(report["guarantees"][0]["scenarios"][0]["outcome"], "passed", "{report:#}");
+    assert_eq!(report["findings"].to_string().contains("Acknowledged writes were lost"), is_reported, "{report:#}");
+}
+
+#[rstest::rstest]
+#[case("", "the data directory is empty", true)]
+#[case("", "the data directory does not hold \"dump.rdb\"", true)]
+#[case("", "the data directory does not hold \"appendonlydir\"", false)]
+#[case("args: [--save, '']", "the data directory is empty", false)]
+fn a_directory_without_a_snapshot_may_still_get_one(#[case] start: &str, #[case] check: &str, #[case] is_in_part: bool) {
+    let result = scenario(&redis(start, ""), &["Given Redis runs", &format!("Then {check}")]);
+    assert!(result["outcome"] == "passed" && result.to_string().contains("a later snapshot") == is_in_part, "{result:#}");
+}
+
+#[test]
+fn writes_are_not_still_there_if_nothing_came_after_them() {
+    let steps = ["Given Redis runs", "When \"PING\" is sent to Redis", WRITTEN, "Then every acknowledged write is still there"];
+    let result = scenario(&redis("", ""), &steps);
+    assert!(result["outcome"] == "skipped" && result.to_string().contains("nothing happened to Redis"), "{result:#}");
+}
+
+#[test]
+fn the_start_of_a_named_redis_is_no_recommendation() {
+    let steps = ["Given the rest is only recommended", "And Redis \"redis\" runs", "Then Redis is ready within 60 seconds"];
+    let result = scenario(&redis("command: [sh, -c, 'test -f /none && exec redis-server']", ""), &steps);
+    assert_eq!(result["outcome"], "failed", "{result:#}");
+}

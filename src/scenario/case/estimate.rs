@@ -1,6 +1,6 @@
 //! Guesses how long a case takes on a cluster, from its tags, its steps and its manifests. It reads nothing of the machine.
 
-use super::Case;
+use super::{Case, starts_redis};
 use crate::{base::time::duration, plan::spec::role, survival::events::Replacement, targets::Manner};
 use cucumber::gherkin::{Step, StepType};
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(crate) async fn expected_time(case: &Case) -> Duration {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let actions = count(steps.iter().filter(|step| role(step) == StepType::When).count());
     let pods = POD * count(case.subject.weight().await);
-    let deploys = actions > 0 || case.begins_with_start() || steps.iter().any(|step| step.value.starts_with("Redis runs"));
+    let deploys = actions > 0 || steps.iter().any(|step| starts_redis(&step.value));
     let start = match case.manner() {
         Manner::Disturbs => START + pods + NODES,
         Manner::Changes if deploys => START + pods,

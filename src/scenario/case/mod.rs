@@ -25,6 +25,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};
 pub use subject::{Rendered, Subject, Variant};
 
+/// Whether a step starts Redis.
+pub(crate) fn starts_redis(step: &str) -> bool {
+    step.starts_with("Redis runs") || step.starts_with("Redis ") && step.ends_with(" runs")
+}
+
 /// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.
 pub(crate) const DEPLOYS: &str = "deploys";
 /// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes violates them.
@@ -217,7 +222,7 @@ impl Case {
     /// Whether the first thing that the scenario does is to start Redis.
     pub(crate) fn begins_with_start(&self) -> bool {
         let first = self.scenario.steps.iter().map(|step| step.value.as_str()).find(|text| *text != "the rest is only recommended");
-        first.is_some_and(|text| text.starts_with("Redis runs") || text.starts_with("Redis ") && text.ends_with(" runs"))
+        first.is_some_and(starts_redis)
     }
 
     /// Whether the scenario starts the applications of its Redis.

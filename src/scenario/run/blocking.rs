@@ -3,7 +3,7 @@
 use super::side_checks::Depth;
 use crate::{
     plan::spec::role,
-    scenario::case::{Case, DEPLOYS, METRICS},
+    scenario::case::{Case, DEPLOYS, METRICS, starts_redis},
     verdicts::{Outcome, ScenarioResult, step_and_message, without_names},
 };
 use cucumber::gherkin::{Step, StepType};
@@ -13,7 +13,7 @@ const BASE: [&str; 3] = ["Redis runs", "the manifests", "the manifests are appli
 
 /// Whether the step only reads or deploys the manifests as they are.
 pub(super) fn is_base(step: &Step) -> bool {
-    BASE.contains(&step.value.as_str())
+    BASE.contains(&step.value.as_str()) || starts_redis(&step.value) && step.value.ends_with(" runs")
 }
 
 /// Marks the results that are blocked. Each result belongs to the case with the same index.

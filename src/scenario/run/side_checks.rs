@@ -2,7 +2,7 @@
 
 use crate::{
     plan::spec::role,
-    scenario::case::{Case, METRICS, VARIANT},
+    scenario::case::{Case, METRICS, VARIANT, starts_redis},
     targets::Capability,
     verdicts::{Outcome, ScenarioResult, finding::Gap},
 };
@@ -27,7 +27,7 @@ impl Depth {
     pub(super) fn of(case: &Case) -> Self {
         let depths = case.scenario.steps.iter().map(|step| match role(step) {
             StepType::When => Self::Acts,
-            StepType::Given if step.value.starts_with("Redis runs") => Self::Runs,
+            StepType::Given if starts_redis(&step.value) => Self::Runs,
             StepType::Given | StepType::Then => Self::Reads,
         });
         depths.max().unwrap_or(Self::Reads)

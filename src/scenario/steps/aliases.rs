@@ -1,7 +1,7 @@
 //! Released steps that mean nearly the same as a general one, which each comment names. Exact ones are in `src/plan/spec/aliases.feature`.
 
 use crate::{
-    scenario::steps::{Step, World, data},
+    scenario::steps::{Premise, Step, World, data},
     survival::run::Data,
 };
 use cucumber::{given, then};
@@ -31,8 +31,8 @@ async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
 /// Fix with replicas: Let clients confirm their writes with `WAIT`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
-    let (_, comparison) = world.comparison().await?;
-    world.premise_of_change();
+    let (ledger, comparison) = world.comparison().await?;
+    world.premise(Premise::Change, world.fault_after_writes(&ledger).is_ok());
     data::none_is_lost(world, &comparison).await
 }
 

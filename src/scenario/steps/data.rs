@@ -39,6 +39,8 @@ pub(super) struct Data {
     pub(super) passing: Vec<TempPath>,
     /// Each step that writes: its index, and when its first writes were acknowledged.
     written: Vec<(usize, u64)>,
+    /// The databases that these steps wrote to.
+    databases: BTreeSet<u32>,
     /// The smallest bound on the loss that a fault has waited for, since the last check of such a bound.
     aged_for: Option<Duration>,
     /// Set by the first fault, if the scenario allows a long loss.
@@ -143,14 +145,24 @@ impl World {
         run.write(data, self.stage.case.tagged_event().is_some()).await?;
         // These writes were not deleted.
         self.grounds.allows_loss |= std::mem::take(&mut self.grounds.data_was_deleted);
-        self.data.written.push((self.step, now_unix_ns()));
+        self.record_writes(data);
         Ok(())
+    }
+
+    fn record_writes(&mut self, data: run::Data) {
+        self.data.written.push((self.step, now_unix_ns()));
+        self.data.databases.extend(data.keys.iter().map(|(database, _)| *database).chain(data.keys.is_empty().then_some(0)));
+    }
+
+    /// A step has emptied this database, or all. That deletes the scenario's data only if clients have written there.
+    pub(super) fn flushed(&mut self, database: Option<u32>) {
+        self.grounds.data_was_deleted |= self.data.databases.iter().any(|written| database.is_none_or(|flushed| flushed == *written));
     }
 
     pub(crate) async fn keep_writing(&mut self, data: run::Data) -> Step {
         let run = self.steady_run().await?;
         run.keep_writing(data).await?;
-        self.data.written.push((self.step, now_unix_ns()));
+        self.record_writes(data);
         // The run then connects to the pods, which applications do not.
         let mut before = run.observation.borrow().before.clone();
         before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
@@ -215,7 +227,7 @@ impl World {
 
     /// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
     /// Any other `When` step counts as a fault right after the writes that came before it.
-    fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
+    pub(super) fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
         let action = self.last_action().and_then(|action| self.data.written.iter().rfind(|(step, _)| *step < action));
         let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
         self.faults_unix_ns()

@@ -168,6 +168,18 @@ async fn data_directories(world: &mut World) -> Step<Vec<Listing>> {
     Ok(listings)
 }
 
+/// States that a master may still write a snapshot, under this name or any, unless it is known to have no save rule.
+async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
+    for master in world.every_master().await? {
+        let never_saves = matches!(world.setting_of(&master, "save").await, Ok(Some(rules)) if rules.is_empty());
+        let file = world.setting_of(&master, "dbfilename").await.unwrap_or_default().unwrap_or_else(|| "dump.rdb".into());
+        if !never_saves && name.is_none_or(|name| name == file) {
+            world.not_asked("a later snapshot".into(), "may still be written: the setting `save` is not \"\"");
+        }
+    }
+    Ok(())
+}
+
 /// A file or folder with this name must exist where the running Redis stores its data, such as `dump.rdb`.
 /// Unsafe fix: Turn on what writes {1}: `appendonly yes`, or a `save` rule.
 #[then(expr = "the data directory holds {string}")]
@@ -183,7 +195,7 @@ async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
 async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
     match data_directories(world).await?.iter().find(|listing| listing.names.contains(&name)) {
         Some(Listing { label, names, .. }) => Err(Failure::violated(format!("{label} holds {}", names.join(", ")))),
-        None => Ok(()),
+        None => a_snapshot_may_follow(world, Some(&name)).await,
     }
 }
 
@@ -204,7 +216,7 @@ async fn the_data_directory_is_empty(world: &mut World) -> Step {
             );
         }
     }
-    Ok(())
+    a_snapshot_may_follow(world, None).await
 }
 
 /// Whether a path below the data directory is a file that a ConfigMap or Secret brings, or leads to one: nothing that Redis wrote.

@@ -158,8 +158,15 @@ impl Request {
         if matches!(self.repetition, Repetition::EachKey(_)) {
             answers.retain(|answer| answer.origin.scale(None).meaning(&answer.text) != Some(NO_SUCH_KEY));
         }
-        let flushes = matches!(&self.action, Action::Redis { words, .. } if words[0].to_uppercase().starts_with("FLUSH"));
-        world.grounds.data_was_deleted |= flushes && answers.iter().all(|answer| answer.status.is_success());
+        if answers.iter().all(|answer| answer.status.is_success()) {
+            for leg in &legs {
+                match &leg.call {
+                    Call::Redis(command) if command.words[0].eq_ignore_ascii_case("FLUSHALL") => world.flushed(None),
+                    Call::Redis(command) if command.words[0].eq_ignore_ascii_case("FLUSHDB") => world.flushed(Some(command.endpoint.db)),
+                    _ => {}
+                }
+            }
+        }
         if let Some(limit) = answers.iter().find(|answer| answer.status.is_silence() && answer.text.contains("Too many open files")) {
             return Err(Failure::broken(format!("the client pod cannot open so many connections; lower their number: {}", limit.text)));
         }

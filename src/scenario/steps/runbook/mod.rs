@@ -116,7 +116,9 @@ impl World {
             let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
             self.grounds.block_flushes |= has(&["flushall", "flushdb"]);
             // These commands may delete data on purpose.
-            self.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "rm", "cp", "mv", "delete", "scale"]);
+            self.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "rm"])
+                || has(&["delete"])
+                    && ["pvc", "persistentvolume", "delete ns", "delete namespace"].iter().any(|kind| block.text.contains(kind));
             self.first_sync_is_over().await?;
             let begin = async |run: &Run| {
                 run.begin_fault(&[run.master()], "");
@@ -217,7 +219,7 @@ async fn everything_is_deleted(world: &mut World) -> Step {
         let deleted = world.command(&master.endpoint, &["FLUSHALL"]).await;
         deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
     }
-    world.grounds.data_was_deleted = true;
+    world.flushed(None);
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use crate::{
     rules,
     scenario::steps::{Step, World},
     survival::{
-        Severity,
+        Event, Severity,
         check::check,
         result::{Symptom, SymptomKind},
         run::Plan,
@@ -25,9 +25,17 @@ impl World {
         let allows_loss = self.grounds.allows_loss || self.grounds.data_was_deleted;
         Box::pin(run.conclude(!allows_loss)).await?;
         self.explain_crashes(&run).await?;
-        let observation = run.observation.borrow().clone();
+        let mut observation = run.observation.borrow().clone();
         self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
         let mut symptoms = check(&observation).symptoms;
+        // A procedure is no event. It must keep what the deletion of a pod keeps.
+        if observation.event.is_none() && !allows_loss {
+            observation.event = Some(Event::PodDeleted);
+            let is_due = |symptom: &Symptom| matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error;
+            let losses: Vec<Symptom> = check(&observation).symptoms.into_iter().filter(is_due).collect();
+            observation.event = observation.event.filter(|_| !losses.is_empty());
+            symptoms.extend(losses);
+        }
         symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss));
 
         // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
