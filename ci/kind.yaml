@@ -23,6 +23,9 @@ kubeadmConfigPatches:
       extraArgs:
         leader-elect: "false"
         node-monitor-grace-period: "16s"
+        # At the usual 20 requests a second, claims and endpoints wait while other scenarios come and go.
+        kube-api-qps: "200"
+        kube-api-burst: "300"
     # A pod whose claim got its class while it was being scheduled would wait five minutes for another try. A later version may not know it.
     scheduler:
       extraArgs:
@@ -48,6 +51,10 @@ kubeadmConfigPatches:
           value: "false"
         - name: node-monitor-grace-period
           value: "16s"
+        - name: kube-api-qps
+          value: "200"
+        - name: kube-api-burst
+          value: "300"
     scheduler:
       extraArgs:
         - name: leader-elect

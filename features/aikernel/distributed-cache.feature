@@ -591,7 +591,7 @@ Feature: Redis as the distributed cache of AIKernel
   Rule: After the pods restart one by one, each Sentinel still knows exactly two others
     Section "Common Issues".
 
-    @long
+    @long @waits
     Scenario: each pod is deleted in turn
       Given Redis runs
       When each Redis pod is deleted, one after the other
