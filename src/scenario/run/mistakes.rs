@@ -259,10 +259,7 @@ fn fate(candidate: Candidate, guarantees: &[Challenged], roles: &Roles) -> Mista
         reactions.iter().filter(|(reaction, _)| wanted(reaction)).map(|(_, id)| (*id).to_owned()).collect()
     };
     let harmless: Option<Vec<&str>> = roles.redis.iter().map(candidate.mistake.harmless).collect();
-    // The one guarantee that would notice it may be among those that it keeps from being tested.
-    let untested = reactions.iter().find(|(reaction, _)| matches!(reaction, Reaction::NotTested { reason } if reason != NOTHING_TO_CHANGE));
-    let first = reactions.iter().min().map(|first| untested.filter(|_| *first.0 == Reaction::Holds).unwrap_or(first));
-    match (first, candidate.fate) {
+    match (reactions.iter().min(), candidate.fate) {
         (Some((Reaction::Violated { .. }, _)), _) => {
             MistakeFate::Killed { guarantees: ids(|reaction| matches!(reaction, Reaction::Violated { .. })) }
         }
@@ -345,24 +342,6 @@ mod tests {
         let (proofs, fate, _) = challenge(mistake, failures, false);
         let fate = serde_json::json!(fate);
         assert!(proofs == expected && fate["fate"] == kind && fate.to_string().contains(words), "{proofs:?} {fate}");
-    }
-
-    #[rstest]
-    #[case::skipped("there is no replica", "undecided")]
-    #[case::nothing_to_change(NOTHING_TO_CHANGE, "survived")]
-    fn a_mistake_has_not_survived_a_guarantee_that_it_kept_from_being_tested(#[case] reason: &str, #[case] expected: &str) {
-        let mistake = MISTAKES.iter().find(|mistake| mistake.mutant.name == "persistence-off").expect("a mistake");
-        let guarantee = |reaction| Challenged {
-            system: "shop".into(),
-            feature: "A document".into(),
-            id: "A-1".into(),
-            promise: "A promise".into(),
-            mistakes: vec![Attempt { mutant: mistake.mutant.name, reaction }],
-        };
-        let guarantees = [Reaction::Holds, Reaction::NotTested { reason: reason.into() }].map(guarantee);
-        let roles = Roles::of(&ManifestSet::parse(REDIS, "a.yaml").expect("manifests"));
-        let fate = fate(Candidate { mistake, changed: None, fate: None }, &guarantees, &roles);
-        assert_eq!(serde_json::json!(fate)["fate"], expected);
     }
 
     #[test]
