@@ -114,7 +114,6 @@ pub(super) use replica_cannot_connect::last_error;
 pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE;
 pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
 
-/// The first rule that confirms a symptom explains it.
 /// The ids of the causes that are wrong roles themselves, or their direct effect.
 pub(super) const OF_ROLES: [&str; 9] = [
     clients_cannot_connect::RULE.id,
@@ -128,6 +127,7 @@ pub(super) const OF_ROLES: [&str; 9] = [
     too_few_replicas_to_write::RULE.id,
 ];
 
+/// The first rule that confirms a symptom explains it.
 pub(super) const RULES: &[Rule] = &[
     cluster_not_formed::RULE,
     image_not_available::RULE,

@@ -116,9 +116,9 @@ impl World {
             let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
             self.grounds.block_flushes |= has(&["flushall", "flushdb"]);
             // These commands may delete data on purpose.
-            self.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "rm"])
-                || has(&["delete"])
-                    && ["pvc", "persistentvolume", "delete ns", "delete namespace"].iter().any(|kind| block.text.contains(kind));
+            let names_claims = has(&["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])
+                || ["pvc", "persistentvolume"].iter().any(|kind| block.text.contains(kind));
+            self.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "unlink", "rm", "mv"]) || has(&["delete"]) && names_claims;
             self.first_sync_is_over().await?;
             let begin = async |run: &Run| {
                 run.begin_fault(&[run.master()], "");

@@ -28,9 +28,9 @@ impl World {
         let mut observation = run.observation.borrow().clone();
         self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
         let mut symptoms = check(&observation).symptoms;
-        // A procedure is no event. It must keep what the deletion of a pod keeps.
+        // A procedure is no event. It may end Redis without grace, so it must keep what a forced deletion keeps.
         if observation.event.is_none() && !allows_loss {
-            observation.event = Some(Event::PodDeleted);
+            observation.event = Some(Event::PodForceDeleted);
             let is_due = |symptom: &Symptom| matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error;
             let losses: Vec<Symptom> = check(&observation).symptoms.into_iter().filter(is_due).collect();
             observation.event = observation.event.filter(|_| !losses.is_empty());
