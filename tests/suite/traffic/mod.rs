@@ -13,7 +13,7 @@ use rstest::rstest;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
 };
 
 const AOF: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
@@ -313,6 +313,37 @@ async fn what_somebody_else_did_to_a_stream_is_told(#[case] command: &[&str], #[
     let comparison = client.compare(&ledger, &at).await.expect("compares");
     assert!(!comparison.is_whole() && comparison.differences.iter().any(|difference| difference.detail.contains(told)), "{comparison:#?}");
     assert_eq!(comparison.kept + comparison.lost + comparison.changed, comparison.acknowledged);
+}
+
+/// Relays one connection to the Redis at this port, and empties that Redis just before it gets this command.
+async fn emptied_before(command: &'static str, port: u16) -> Endpoint {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let endpoint = Endpoint::new("127.0.0.1", listener.local_addr().expect("an address").port());
+    let connect = move || async move { TcpStream::connect(("127.0.0.1", port)).await.expect("Redis listens") };
+    tokio::spawn(async move {
+        let (mut requests, mut to_client) = listener.accept().await.expect("a client").0.into_split();
+        let (mut replies, mut to_redis) = connect().await.into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut replies, &mut to_client).await });
+        let mut request = vec![0; 1 << 16];
+        while let Ok(length @ 1..) = requests.read(&mut request).await {
+            if String::from_utf8_lossy(&request[..length]).contains(command) {
+                let mut other = connect().await;
+                other.write_all(b"FLUSHALL\r\n").await.expect("sent");
+                assert_eq!(other.read_u8().await.expect("a reply"), b'+');
+            }
+            to_redis.write_all(&request[..length]).await.expect("relayed");
+        }
+    });
+    endpoint
+}
+
+#[rstest]
+#[tokio::test]
+async fn a_stream_that_goes_while_it_is_read_is_lost(#[values("XRANGE", "XINFO", "XPENDING")] command: &'static str) {
+    let (redis, client) = (Redis::start(&[]).await, agent().await);
+    let ledger = client.write(&redis.endpoint(), of_kind(Kind::Streams).count(300)).await.expect("starts").finished().await.expect("ends");
+    let comparison = client.compare(&ledger, &emptied_before(command, redis.port).await).await.expect("compares");
+    assert_eq!((comparison.kept, comparison.lost), (0, 300), "{comparison}");
 }
 
 #[tokio::test]

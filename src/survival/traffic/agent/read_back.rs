@@ -116,7 +116,19 @@ fn string(value: Option<Value>) -> Result<There, String> {
     }
 }
 
+/// A stream takes several commands to read, and may expire or be evicted between two of them.
 async fn stream(connection: &mut Connection, key: &str) -> Result<There, String> {
+    let read = entries_and_groups(connection, key).await;
+    let is_gone = match &read {
+        // Redis gives this error both for a missing group and for a missing key.
+        Err(reason) if reason.contains("NOGROUP") => connection.command(&["TYPE", key]).await?.text().as_deref() == Some("none"),
+        Err(reason) => reason.contains("ERR no such key"),
+        Ok(_) => false,
+    };
+    if is_gone { Ok(There::Nothing) } else { read }
+}
+
+async fn entries_and_groups(connection: &mut Connection, key: &str) -> Result<There, String> {
     let entries = pages(connection, &["XRANGE", key], &["COUNT", PAGE], content).await?;
     let mut groups = Vec::new();
     for entry_reply in array(connection, &["XINFO", "GROUPS", key]).await? {
