@@ -131,7 +131,7 @@ fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
 fn a_cache_without_overlays_is_warned_of_its_quorum_and_budget_after_scaling() {
     let _alone = alone();
     let report = verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--guarantee", "HA-20"]);
-    assert_eq!(warnings(&report), ["HA-20 start-sentinel.sh:10", "HA-20 redis-pdb.yaml:7", "HA-20 start-sentinel.sh:10"]);
+    assert_eq!(warnings(&report), ["HA-20 start-sentinel.sh:10", "HA-20 redis-pdb.yaml:7", "HA-20 start-sentinel.sh:14"]);
 }
 
 #[rstest]
@@ -177,8 +177,8 @@ fn located(id: &Value, place: &Value) -> String {
 #[rstest]
 #[case("aikernel", "password-in-sed", true, "HA-14 start-redis.sh:20")]
 #[case("aikernel", "readable-copy-of-password", false, "HA-14 redis-statefulset.yaml:36")]
-#[case("aikernel", "policy-admits-no-client", true, "HA-15 redis-networkpolicy.yaml:10")]
-#[case("aikernel", "policy-blocks-prometheus", true, "HA-15 redis-networkpolicy.yaml:10")]
+#[case("aikernel", "policy-admits-no-client", true, "HA-15 redis-networkpolicy.yaml:12")]
+#[case("aikernel", "policy-blocks-prometheus", true, "HA-15 redis-networkpolicy.yaml:22")]
 #[case("aikernel", "monitor-selects-nothing", true, "HA-16 redis-servicemonitor.yaml:8")]
 #[case("aikernel", "alert-for-another-namespace", true, "HA-17 redis-alerts.yaml:29")]
 #[case("aikernel", "alert-for-a-misspelt-metric", true, "HA-17 redis-alerts.yaml:47")]
