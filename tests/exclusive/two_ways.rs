@@ -60,8 +60,11 @@ async fn verify_of_the_system_names_each_error_that_verify_of_the_path_observes(
         let mut errors = findings(&["verify", path], |finding| finding["severity"] == "error" && finding["basis"] == "observed");
         println!("{}: verify PATH observes {errors:?}", mutant.name);
         compared += errors.len();
-        // What one guarantee names, the whole system names too. So the others run only if that is not enough.
-        for narrowed in [&["--guarantee", mutant.guarantee][..], &[]] {
+        // What one guarantee names, the whole system names too. So the mutant's guarantee runs first, then HA-4, and then all.
+        let own = ["--guarantee", mutant.guarantee];
+        let mut choices = vec![&own[..], &["--guarantee", "HA-4"], &[]];
+        choices.dedup();
+        for narrowed in choices {
             if !errors.is_empty() {
                 errors = &errors - &findings(&[&["verify", "aikernel", "--manifests", path], narrowed].concat(), |_| true);
             }
