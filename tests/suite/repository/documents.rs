@@ -24,6 +24,15 @@ fn a_violation_has_its_section_its_line_and_its_change_in_every_format() {
     }
 }
 
+#[test]
+fn a_missing_object_has_the_line_of_redis_in_the_json_report_too() {
+    let tree = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/trees/mcp-wrong-claim-template");
+    let answer = Repository::of(&[]).run(&format!("verify mcp --manifests {tree} --guarantee MCP-P1 --format json"));
+    answer.is(1, &["Add the object mcp/PersistentVolumeClaim/redis-data-pvc."]);
+    let report = answer.json();
+    assert_eq!(report["guarantees"][0]["scenarios"][0]["manifests"][0]["line"], 32, "{report:#}");
+}
+
 #[rstest]
 #[case::committed("true", Some(false))]
 #[case::other_files_changed("echo more >> till.md; touch notes.yaml", Some(false))]

@@ -49,6 +49,8 @@ pub(super) enum Kind {
     Number,
     /// An object or a file of YAML, whose fields have lines.
     Document(Arc<Object>),
+    /// An object or a file that does not exist.
+    Missing,
 }
 
 /// A request to one receiver.
@@ -89,7 +91,7 @@ impl Origin {
             Kind::Setting(name) => Scale::of(name, Units::Redis),
             Kind::Document(object) if object.json["services"].is_object() => Scale::of(field.unwrap_or_default(), Units::Compose),
             Kind::Document(_) => Scale::of(field.unwrap_or_default(), Units::Kubernetes),
-            Kind::Other | Kind::Number => Scale::of(field.unwrap_or_default(), Units::Redis),
+            Kind::Other | Kind::Number | Kind::Missing => Scale::of(field.unwrap_or_default(), Units::Redis),
         }
     }
 }

@@ -286,9 +286,7 @@ fn violation(check: &Check, origin: &Origin, text: &str) -> Failure {
     let (failure, title) = (Failure::violated(text), &origin.title);
     let exact = if let Comparison::Is(value) | Comparison::HasAt(value, _) = &check.comparison { Some(value) } else { None };
     let (place, change) = match (&origin.kind, check.looks_at(), &check.comparison) {
-        (Kind::Other, Part::Whole, Comparison::Present) if origin.place.is_none() && matches!(check.subject, Subject::Reading(_)) => {
-            return failure.fixed_by(format!("Add the {title}."));
-        }
+        (Kind::Missing, ..) => return failure.standing_at(origin.place.clone()).fixed_by(format!("Add the {title}.")),
         (Kind::Other | Kind::Number, ..) => return failure.standing_at(origin.place.clone()),
         (Kind::Setting(name), ..) => {
             let change = exact.map_or_else(|| format!("Set `{name}` to {}.", expected(check)), |value| format!("Set `{name} {value}`."));

@@ -51,6 +51,10 @@ fn plain(title: String, place: Option<Place>) -> Origin {
     Origin { title, place, kind: Kind::Other }
 }
 
+fn missing(title: String, place: Option<Place>) -> Answer {
+    Origin { title, place, kind: Kind::Missing }.value(Value::Null)
+}
+
 fn document(title: String, object: &Object) -> Answer {
     Origin { title, place: Some(object.place.clone()), kind: Kind::Document(Arc::new(object.clone())) }.value(object.json.clone())
 }
@@ -59,7 +63,8 @@ fn object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
     let set = world.stage.written()?;
     // Under a mutant, the name is not mistyped.
     if (may_be_absent || world.mutated() && world.stage.case.mutant.is_some()) && !set.objects.iter().any(|object| object.is_called(name)) {
-        let absent = plain(format!("object {name}"), None).value(Value::Null);
+        // A missing object has no line, so a violation points at the Redis container.
+        let absent = missing(format!("object {name}"), world.stage.place_of_field(""));
         return if may_be_absent { Ok(absent) } else { Err(Failure::violated(format!("the manifests have no object {name}"))) };
     }
     let object = names::only("object", name, &set.objects.iter().collect::<Vec<_>>())?;
@@ -75,9 +80,7 @@ async fn file(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
     let text = match tokio::fs::read(&path).await.map(decode) {
         Ok(Ok(text)) => text,
         Ok(Err(line)) => return Err(Failure::broken(format!("{name}:{line} is no text; save the file as UTF-8"))),
-        Err(error) if error.kind() == ErrorKind::NotFound && may_be_absent => {
-            return Ok(plain(format!("file {name}"), None).value(Value::Null));
-        }
+        Err(error) if error.kind() == ErrorKind::NotFound && may_be_absent => return Ok(missing(format!("file {name}"), None)),
         Err(error) => {
             return Err(Failure::broken(format!("{} cannot be read: {error}; name it from the repository's root", path.display())));
         }
