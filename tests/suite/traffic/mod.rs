@@ -315,8 +315,8 @@ async fn what_somebody_else_did_to_a_stream_is_told(#[case] command: &[&str], #[
     assert_eq!(comparison.kept + comparison.lost + comparison.changed, comparison.acknowledged);
 }
 
-/// Relays one connection to the Redis at this port, and empties that Redis just before it gets this command.
-async fn emptied_before(command: &'static str, port: u16) -> Endpoint {
+/// Relays one connection to the Redis at this port, and sends `change` to that Redis just before it gets this command.
+async fn changed_before(command: &'static str, change: String, port: u16) -> Endpoint {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let endpoint = Endpoint::new("127.0.0.1", listener.local_addr().expect("an address").port());
     let connect = move || async move { TcpStream::connect(("127.0.0.1", port)).await.expect("Redis listens") };
@@ -328,8 +328,8 @@ async fn emptied_before(command: &'static str, port: u16) -> Endpoint {
         while let Ok(length @ 1..) = requests.read(&mut request).await {
             if String::from_utf8_lossy(&request[..length]).contains(command) {
                 let mut other = connect().await;
-                other.write_all(b"FLUSHALL\r\n").await.expect("sent");
-                assert_eq!(other.read_u8().await.expect("a reply"), b'+');
+                other.write_all(format!("{change}\r\n").as_bytes()).await.expect("sent");
+                assert_ne!(other.read_u8().await.expect("a reply"), b'-');
             }
             to_redis.write_all(&request[..length]).await.expect("relayed");
         }
@@ -342,8 +342,17 @@ async fn emptied_before(command: &'static str, port: u16) -> Endpoint {
 async fn a_stream_that_goes_while_it_is_read_is_lost(#[values("XRANGE", "XINFO", "XPENDING")] command: &'static str) {
     let (redis, client) = (Redis::start(&[]).await, agent().await);
     let ledger = client.write(&redis.endpoint(), of_kind(Kind::Streams).count(300)).await.expect("starts").finished().await.expect("ends");
-    let comparison = client.compare(&ledger, &emptied_before(command, redis.port).await).await.expect("compares");
+    let comparison = client.compare(&ledger, &changed_before(command, "FLUSHALL".into(), redis.port).await).await.expect("compares");
     assert_eq!((comparison.kept, comparison.lost), (0, 300), "{comparison}");
+}
+
+#[tokio::test]
+async fn a_group_that_goes_while_it_is_read_is_reported() {
+    let (redis, client, workload) = (Redis::start(&[]).await, agent().await, Workload { writers: 1, ..of_kind(Kind::Streams) });
+    let ledger = client.write(&redis.endpoint(), workload.count(50)).await.expect("starts").finished().await.expect("ends");
+    let relay = changed_before("XPENDING", format!("XGROUP DESTROY {} workers", ledger.writes[0].key), redis.port).await;
+    let comparison = client.compare(&ledger, &relay).await.expect("compares");
+    assert!(comparison.differences.iter().any(|difference| difference.detail.contains("the group is gone")), "{comparison:#?}");
 }
 
 #[tokio::test]

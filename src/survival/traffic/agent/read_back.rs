@@ -118,14 +118,12 @@ fn string(value: Option<Value>) -> Result<There, String> {
 
 /// A stream takes several commands to read, and may expire or be evicted between two of them.
 async fn stream(connection: &mut Connection, key: &str) -> Result<There, String> {
-    let read = entries_and_groups(connection, key).await;
-    let is_gone = match &read {
-        // Redis gives this error both for a missing group and for a missing key.
-        Err(reason) if reason.contains("NOGROUP") => connection.command(&["TYPE", key]).await?.text().as_deref() == Some("none"),
-        Err(reason) => reason.contains("ERR no such key"),
-        Ok(_) => false,
-    };
-    if is_gone { Ok(There::Nothing) } else { read }
+    let mut read = entries_and_groups(connection, key).await;
+    // Redis gives this error both for a missing group and for a missing key. A second reading shows what is left.
+    if read.as_ref().is_err_and(|reason| reason.contains("NOGROUP")) {
+        read = entries_and_groups(connection, key).await;
+    }
+    if read.as_ref().is_err_and(|reason| reason.contains("ERR no such key")) { Ok(There::Nothing) } else { read }
 }
 
 async fn entries_and_groups(connection: &mut Connection, key: &str) -> Result<There, String> {
