@@ -86,11 +86,15 @@ impl Served {
 
 impl Drop for Served {
     fn drop(&mut self) {
-        drop(self.input.lock().unwrap_or_else(PoisonError::into_inner).take());
+        close(&self.input);
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
             tracing::debug!("the thread of a fixture panicked, which the panic hook has told");
         }
     }
+}
+
+fn close(input: &Input) {
+    drop(input.lock().unwrap_or_else(PoisonError::into_inner).take());
 }
 
 impl Program {
@@ -112,11 +116,15 @@ impl Program {
                     all.difference(&self.remarks).for_each(|remark| eprintln!("note: {}", inert(remark)));
                     self.remarks.extend(all);
                 }
-                Ok(Message::Reply(replied)) => return Some(replied),
+                Ok(Message::Reply(replied)) if self.has_accepted => return Some(replied),
                 // Later errors follow from the first.
                 Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
                 Ok(_) | Err(DecodeError::Foreign) => {}
-                Err(error) => self.error = Some(format!("the reply of {} cannot be read: {error}", self.name)),
+                // It is of another build, so no later reply counts. It would wait for the next question.
+                Err(error) => {
+                    close(&self.input);
+                    (self.error, self.has_accepted) = (Some(format!("the reply of {} cannot be read: {error}", self.name)), false);
+                }
             }
         }
         None
