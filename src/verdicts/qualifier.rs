@@ -22,6 +22,13 @@ pub(crate) enum Qualifier {
     Shortened { by: String },
 }
 
+impl Qualifier {
+    /// Such as `without the container stats`.
+    pub(crate) fn summary(&self) -> String {
+        phrases([self]).concat()
+    }
+}
+
 impl ScenarioResult {
     /// Limits its tick.
     pub(crate) fn qualify(&mut self, qualifiers: Vec<Qualifier>) {

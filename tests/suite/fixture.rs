@@ -14,6 +14,8 @@ use tokio::{
 const REDIS: &str = include_str!("../../ci/bench/redis.yaml");
 const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
 const PASSWORD: &str = "open/sesame+42";
+/// A check without a fault.
+const UNFOUNDED: &str = "Given clients have written keys\nThen every acknowledged write is still there";
 
 fn builder(manifests: impl AsRef<Path>) -> DeploymentBuilder {
     Deployment::builder(manifests).program(env!("CARGO_BIN_EXE_redis-conformance"))
@@ -102,7 +104,10 @@ async fn a_mistake_is_no_violation_and_the_test_can_go_on(#[future(awt)] shop: (
         (shop.address("cache").await.map(drop), "they have: Service shop/redis"),
         (shop.step("Redis is killed").await, "begin it with Given, When or Then"),
         (shop.step("When Redis is killed\nThen Redis recovers in 3 seconds").await, "did you mean `Then Redis recovers within"),
-        (shop.step("Given clients have written keys\nThen every acknowledged write is still there").await, "nothing happened to Redis"),
+        (shop.step(UNFOUNDED).await, "nothing happened to Redis"),
+        (shop.step("When the workload \"mailer\" is restarted").await, "mailer"),
+        (shop.step("Then every acknowledged write is still there").await, "the last When step failed"),
+        (shop.step("Then no acknowledged writes are lost").await, "the last When step failed"),
     ];
     for (result, words) in errors {
         let error = result.expect_err(words);
@@ -110,7 +115,11 @@ async fn a_mistake_is_no_violation_and_the_test_can_go_on(#[future(awt)] shop: (
     }
     shop.step("When Redis is killed\nThen Redis recovers within 120 seconds\nAnd no acknowledged writes are lost").await?;
     shop.step(r#"Given the metric "jobs" is 1"#).await?;
+    shop.step(r#"When "PING" is sent to the master"#).await?;
+    shop.step("Then the answer is a success").await?;
     for late in [
+        r#"Then the answer is "PONG" within 1 second"#,
+        r#"Then the answer is "PONG" for 1 second"#,
         "Then at most 2 seconds of acknowledged writes are lost",
         r#"When the metric "jobs" is 2"#,
         r#"Then the workload "redis" listens again within 5 seconds"#,
@@ -167,6 +176,7 @@ async fn what_does_not_start_is_named() {
     let refused = [
         (builder("no/such/folder"), "no/such/folder does not exist"),
         (builder(sound.path()).first_step(r#"Given Redis "cache" runs"#), "no Redis cache"),
+        (builder(sound.path()).first_step(format!("Given Redis runs\n{UNFOUNDED}")), "nothing happened to Redis"),
         (builder(sound.path()).first_step(format!("log in with {PASSWORD}")), "the first step is no step; begin it with Given"),
         (builder(sound.path()).args(["--valeus", "a.yaml"]), "unexpected argument '--valeus'"),
         (
@@ -184,6 +194,14 @@ async fn what_does_not_start_is_named() {
 #[rstest]
 #[case::missing(None, "cannot be started")]
 #[case::of_another_version(Some(r#"echo '{"redis-conformance":"99.0.0","body":{}}'"#), "from redis-conformance 99.0.0")]
+#[case::of_another_build(
+    Some(concat!(
+        r#"printf '{"redis-conformance":""#,
+        env!("CARGO_PKG_VERSION"),
+        r#"","body":%s}\n' '"Accepted"' '{"New":1}' '{"Reply":{"Ok":{"Done":[]}}}'; cat >/dev/null"#
+    )),
+    "unknown variant `New`"
+)]
 #[case::without_requests(Some("echo unexpected argument >&2; exit 2"), "unexpected argument")]
 #[tokio::test]
 async fn a_wrong_program_gets_the_command_that_installs_the_right_one(#[case] script: Option<&str>, #[case] words: &str) {

@@ -250,6 +250,7 @@ pub(super) fn pytest_gets_the_addresses_and_the_login() {
         &format!("{}\nThen the answer contains \"PONG\"\nAnd the answer contains \"@127.0.0.1:\"", run(by_service)),
         &format!("{}\nThen the answer is a success", run("true")),
         &format!("{}\nThen the answer is an error", run("no-such-program")),
+        &format!("When Redis is replaced\n{}\nThen the answer is a success", run("true")),
     ]);
     let with_tests = |redis: &str| {
         let team = team(&feature, redis);
@@ -257,7 +258,7 @@ pub(super) fn pytest_gets_the_addresses_and_the_login() {
         team
     };
     let team = with_tests(REDIS);
-    let parts = ["OWN-1 ... ok", "OWN-2 ... ok", "2 passed; 2 failed", "never reached the deployment", "`no-such-program` cannot be run"];
+    let parts = ["OWN-1 ... ok", "OWN-2 ... ok", "2 passed; 3 failed", "never reached the deployment", "`no-such-program` cannot be run"];
     has_no_password(&team, &expect(&mut team.test(&["local::shop"]), 101, &parts));
     let team = with_tests(&REDIS.replace(CLAIM, "emptyDir: {}"));
     expect(&mut team.test(&["local::shop::OWN-1"]), 101, &["OWN-1 ... FAILED", "exit code 1", "test_baskets.py:13"]);
@@ -274,9 +275,10 @@ pub(super) fn plain_test() -> ExitCode {
     let (runtime, mut held) = (Runtime::new().expect("a runtime"), None);
     for line in io::stdin().lines().map(|line| line.expect("a line")) {
         if held.take().is_none() {
-            let start = Deployment::builder("redis.yaml").program(env!("CARGO_BIN_EXE_redis-conformance")).start();
+            let file = if line == "compose" { "compose.yaml" } else { "redis.yaml" };
+            let start = Deployment::builder(file).program(env!("CARGO_BIN_EXE_redis-conformance")).start();
             let shop = held.insert(runtime.block_on(start).expect("Redis runs"));
-            runtime.block_on(use_it(shop, line == "busy")).expect("a reply");
+            runtime.block_on(use_it(shop, &line)).expect("a reply");
         }
         println!("done");
     }
@@ -284,10 +286,16 @@ pub(super) fn plain_test() -> ExitCode {
 }
 
 /// Returns once Redis has replied, and once the steps have begun that keep the program busy.
-async fn use_it(shop: &Deployment, stays_busy: bool) -> anyhow::Result<()> {
+async fn use_it(shop: &Deployment, manner: &str) -> anyhow::Result<()> {
     let mut redis = connect(shop).await?;
-    if !stays_busy {
-        return Ok(redis.ping().await.map(drop)?);
+    match manner {
+        "idle" => return Ok(redis.ping().await.map(drop)?),
+        "compose" => {
+            let fault = "Given clients keep writing keys\nWhen Redis is killed\nThen Redis recovers within 120 seconds";
+            shop.step(format!("{fault}\nAnd at most 15 minutes of acknowledged writes are lost")).await?;
+            return Ok(shop.step("Then Redis recovers within 120 seconds").await?);
+        }
+        _ => {}
     }
     let mut wait = redis::cmd("BLPOP");
     wait.arg("begun").arg(0);
@@ -315,6 +323,8 @@ pub(super) fn neither_a_dropped_fixture_nor_a_killed_test_leaves_anything() {
     // Runs avoid a folder that lies in memory.
     let team = Team(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder"));
     fs::write(team.0.path().join("redis.yaml"), manifests_without("Namespace")).expect("written");
+    let compose = "services: { redis: { image: 'redis:7-alpine', command: redis-server --appendonly yes } }";
+    fs::write(team.0.path().join("compose.yaml"), compose).expect("written");
     let errors = tempfile::NamedTempFile::new().expect("a file");
     let log = || fs::read_to_string(errors.path()).expect("text");
     let (folder, before) = (team.0.path(), files(team.0.path()));
@@ -327,13 +337,16 @@ pub(super) fn neither_a_dropped_fixture_nor_a_killed_test_leaves_anything() {
         assert_eq!(output.next().and_then(Result::ok).as_deref(), Some("done"), "{}", log());
         (processes(folder), files(folder))
     };
-    for start in ["idle", "busy"] {
+    for start in ["idle", "compose", "busy"] {
         let (running, made) = next(start);
         assert!(running > 2 && made.len() > before.len(), "{running} processes and {made:?}");
         assert_eq!(next("drop"), (1, before.clone()));
     }
     next("busy");
     assert_eq!(log().to_lowercase().matches("note: namespace shop is in no file").count(), 3, "one for each fixture: {}", log());
+    for note in ["holds, judged by appendfsync and a shortened run", "warning: the test starts Redis again", "--> compose.yaml:1:"] {
+        assert_eq!(log().matches(note).count(), 1, "{note}: {}", log());
+    }
     // Runners and terminals signal the whole group.
     killpg(Pid::from_raw(test.id().cast_signed()), Signal::SIGKILL).expect("killed");
     test.wait().expect("its end");

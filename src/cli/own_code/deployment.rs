@@ -1,6 +1,9 @@
 //! The handle on a running deployment.
 
-use crate::scenario::protocol::{Answered, Ask, Question, Refusal, Replied, Reply, Served};
+use crate::{
+    report::inert,
+    scenario::protocol::{Answered, Ask, Question, Refusal, Replied, Reply, Served},
+};
 use std::{fmt, net::SocketAddr};
 use tokio::sync::{mpsc::UnboundedSender, oneshot};
 
@@ -62,9 +65,7 @@ impl Deployment {
     /// # Errors
     /// The step is violated, is unknown, cannot run on this target, or checks something that did not happen.
     pub async fn step(&self, text: impl Into<String>) -> Result<(), Error> {
-        let Reply::Done(left_out) = self.ask(Ask::Steps(text.into())).await? else { return Err(Error::out_of_turn()) };
-        left_out.iter().for_each(|reason| eprintln!("holds in part: {reason}"));
-        Ok(())
+        show_notes(self.ask(Ask::Steps(text.into())).await?)
     }
 
     /// The last answer to the last request.
@@ -131,6 +132,13 @@ impl Deployment {
         self.asks.send((ask, asker)).map_err(|_| ended())?;
         reply.await.map_err(|_| ended())?
     }
+}
+
+/// Prints what the reply to some steps has to say.
+pub(super) fn show_notes(reply: Reply) -> Result<(), Error> {
+    let Reply::Done(notes) = reply else { return Err(Error::out_of_turn()) };
+    notes.iter().for_each(|note| eprintln!("{}", inert(note)));
+    Ok(())
 }
 
 pub(super) fn ended() -> Refusal {

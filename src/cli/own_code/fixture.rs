@@ -1,6 +1,6 @@
 //! Starts a deployment for a plain test, through the installed program.
 
-use super::deployment::{Deployment, Error, ended};
+use super::deployment::{Deployment, Error, ended, show_notes};
 use crate::scenario::protocol::{Ask, PROGRAM, Served};
 use std::{
     env,
@@ -91,7 +91,7 @@ impl DeploymentBuilder {
         let ((asks, questions), (starter, started)) = (unbounded_channel(), oneshot::channel());
         let served = Served::start(&program, &arguments, (Ask::Steps(first_step), starter), questions).map_err(Error)?;
         let deployment = Deployment { asks, served: Some(served) };
-        started.await.unwrap_or_else(|_| Err(ended())).map_err(Error)?;
+        show_notes(started.await.unwrap_or_else(|_| Err(ended())).map_err(Error)?)?;
         Ok(deployment)
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     report::{Event, Purpose},
     scenario::{
         case::{Case, DEPLOYS, DISRUPTIVE},
-        protocol::{Ask, Message, Refusal, Replied, Reply},
+        protocol::{Ask, Message, Refusal, Replied},
         run::Keeping,
         steps::own::{STEP_FORM, parse_steps},
     },
@@ -28,6 +28,7 @@ use tokio::sync::{
 };
 
 const SERVES: &str = "the test runs";
+const UNREADABLE: &str = "a call of the test cannot be read; use one build for the library and the program";
 
 /// Tells the test that its request is understood, and refuses what cannot be served.
 pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
@@ -46,7 +47,7 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
     let mut lines = read_input()?;
     let first = lines.blocking_recv().ok_or_else(Problem::interrupted)?;
     let Ok(Ask::Steps(first_step)) = first.parse::<Ask>() else {
-        return Err(Problem::usage("the test's first call cannot be read; use one build for the library and the program"));
+        return Err(Problem::usage(UNREADABLE));
     };
     let spare = tempfile::tempdir().context("no temporary folder can be created")?;
     if what.evidence == Path::new(EVIDENCE) {
@@ -119,9 +120,12 @@ async fn pass_on(
     lines: &mut UnboundedReceiver<String>,
     remarks: &impl Fn() -> BTreeSet<String>,
 ) -> anyhow::Result<()> {
-    send(Ok(Reply::Done(Vec::new())), remarks())?;
+    send(scenario.deployment.pass_on(Ask::Earlier).await, remarks())?;
     while let Some(line) = lines.recv().await {
-        let replied = scenario.deployment.pass_on(line.parse::<Ask>()?).await;
+        let replied = match line.parse::<Ask>() {
+            Ok(ask) => scenario.deployment.pass_on(ask).await,
+            Err(_) => Err(Refusal::no_verdict(UNREADABLE)),
+        };
         send(replied, remarks())?;
     }
     std::future::pending().await

@@ -12,6 +12,8 @@ use tokio::sync::oneshot;
 pub(crate) enum Ask {
     /// Run these lines of Gherkin.
     Steps(String),
+    /// Reply for the steps before the team's code, as if it had run them.
+    Earlier,
     /// Give the answers to the last request.
     Answers,
     /// Give a loopback address for the Service of this name.
@@ -22,7 +24,7 @@ pub(crate) enum Ask {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// With what the steps left out.
+    /// With the warnings of the steps, and what limits their tick.
     Done(Vec<String>),
     Answers(Vec<Answered>),
     Address(SocketAddr),

@@ -32,6 +32,7 @@ async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
     let (ledger, comparison) = world.comparison().await?;
+    world.premise(Premise::ActionSucceeded, !world.has_last_action_failed());
     world.premise(Premise::Change, world.fault_after_writes(&ledger).is_ok());
     data::none_is_lost(world, &comparison).await
 }

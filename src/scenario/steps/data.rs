@@ -228,6 +228,9 @@ impl World {
     /// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
     /// Any other `When` step counts as a fault right after the writes that came before it.
     pub(super) fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
+        if self.has_last_action_failed() {
+            return Err(Failure::broken(Premise::ActionSucceeded.reason()));
+        }
         let action = self.last_action().and_then(|action| self.data.written.iter().rfind(|(step, _)| *step < action));
         let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
         self.faults_unix_ns()

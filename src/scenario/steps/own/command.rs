@@ -65,6 +65,7 @@ impl World {
                 }
             }
         }
+        self.grounds.has_commands = true;
         let place = Place { line: 2, ..Place::of_file("bash") };
         Ok(LocalCommand {
             runbook: Runbook::with_options(std::env::temp_dir(), self.stage.case.subject.options.clone())

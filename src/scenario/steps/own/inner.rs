@@ -4,17 +4,20 @@ use super::register::RustStep;
 use crate::{
     plan::spec::{
         definitions::{self, Definition},
-        expand,
+        expand, role,
     },
-    scenario::steps::{Failure, Step, World, fix_of_step, inspect, nearest},
-    verdicts::Qualifier,
+    scenario::{
+        protocol::Refusal,
+        steps::{Failure, Step, World, fix_of_step, inspect, nearest},
+    },
+    verdicts::{Qualifier, finding::Finding},
 };
 use cucumber::{
     gherkin::{self, Feature, GherkinEnv},
     step::{Collection, WithContext},
 };
 use futures::FutureExt as _;
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc};
 
 pub(crate) const STEP_FORM: &str = "begin it with Given, When or Then, and give each step a line of its own";
 
@@ -51,6 +54,9 @@ impl World {
         for (step, function) in steps.iter().zip(bound) {
             (self.step, self.inserted) = (self.step + 1, self.inserted + 1);
             if let Err(failure) = self.run_step(step, function).await {
+                if role(step) == gherkin::StepType::When {
+                    self.grounds.failed_action = Some(self.step);
+                }
                 Arc::make_mut(&mut self.stage.case.scenario).steps.drain(self.step + 1..first + steps.len());
                 return Err(failure.within(&written(step)));
             }
@@ -79,15 +85,25 @@ impl World {
         self.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
     }
 
-    /// Who was not asked, beside the first `known` members.
-    pub(super) fn left_out_since(&self, known: usize) -> Vec<String> {
-        let reason = |qualifier: &Qualifier| match qualifier {
-            Qualifier::NotAsked { reason, .. } => Some(self.evidence().redactor().text(reason)),
-            _ => None,
-        };
-        self.grounds.not_asked.iter().skip(known).filter_map(reason).collect()
+    /// What a report would print beside the tick, without the lines that an earlier call gave.
+    pub(super) fn new_notes(&mut self) -> Vec<String> {
+        let qualifiers = self.stage.changes().into_iter().chain(self.grounds.not_asked.iter().cloned());
+        let notes = qualifiers.map(|qualifier| match qualifier {
+            Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
+            change => format!("holds, {}", change.summary()),
+        });
+        let explained = |warning: Finding| Refusal::explained(&format!("warning: {}", warning.text), &[warning], false).text;
+        let warnings = self.warnings().into_iter().map(explained);
+        let mut all: Vec<String> = notes.chain(warnings).map(|note| self.evidence().redactor().text(&note)).collect();
+        let ShownNotes(shown) = self.state.get_mut();
+        all.retain(|note| shown.insert(note.clone()));
+        all
     }
 }
+
+/// The notes that the team's code has got.
+#[derive(Default)]
+struct ShownNotes(BTreeSet<String>);
 
 fn written(step: &gherkin::Step) -> String {
     format!("{} {}", step.keyword.trim(), step.value)

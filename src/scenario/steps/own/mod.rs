@@ -126,14 +126,19 @@ impl World {
     async fn reply_to(&mut self, ask: Ask) -> Step<Reply> {
         Ok(match ask {
             Ask::Steps(text) => {
-                self.grounds.reach();
-                let known = self.grounds.not_asked.len();
+                self.grounds.has_asked = true;
                 let result = self.run_steps(&text).await;
-                result.and(self.point_ports().await)?;
-                Reply::Done(self.left_out_since(known))
+                let result = result.and(self.point_ports().await);
+                self.stage.limit_hit().await.map_or(result, Err)?;
+                Reply::Done(self.new_notes())
+            }
+            Ask::Earlier => {
+                let unmet = self.grounds.unmet.first().map(|premise| Failure::skipped(premise.reason()));
+                self.stage.limit_hit().await.or(unmet).map_or(Ok(()), Err)?;
+                Reply::Done(self.new_notes())
             }
             Ask::Answers => {
-                self.grounds.reach();
+                self.grounds.has_asked = true;
                 Reply::Answers(self.last_answers()?)
             }
             Ask::Service(name) => Reply::Address(self.port_of_service(&name).await?),

@@ -62,7 +62,7 @@ impl RustStep {
         Self { keyword, expression: expression.to_owned(), location: Location::caller(), function, pattern: OnceLock::new() }
     }
 
-    pub(super) fn of(step: &gherkin::Step) -> Option<&'static Self> {
+    pub(in crate::scenario::steps) fn of(step: &gherkin::Step) -> Option<&'static Self> {
         rust_steps().iter().find(|own| own.keyword == step.ty && own.matches(&step.value))
     }
 

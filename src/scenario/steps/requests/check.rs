@@ -32,9 +32,12 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
             let action = Action::Reading { reading: reading.clone(), may_be_absent: check.is_about_existence() };
             let request = Request { action, repetition: Repetition::Times(1) };
             let patience = patience(world, Some(&check));
-            Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step }
+            Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step, was_sent_alone: false }
         }
     };
+    if exchange.was_sent_alone && patience(world, Some(&check)).is_zero() {
+        return Err(Failure::unforeseen("the request"));
+    }
     let judged = match wait {
         Wait::No => exchange.fits(&check, world),
         Wait::Within(limit) => Box::pin(exchange.repeat_until(&check, limit, world)).await,

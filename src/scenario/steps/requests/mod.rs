@@ -16,6 +16,7 @@ use crate::{
             Failure, Step, World,
             application::workloads,
             data::Data,
+            own::RustStep,
             stage::{
                 admission::admit_clients,
                 jobs, names,
@@ -52,6 +53,8 @@ struct Exchange {
     answers: Vec<Answer>,
     /// The index of the last step that sent or checked it.
     step: usize,
+    /// A step in Rust came next, which hides what is checked. So the request has waited through any outage.
+    was_sent_alone: bool,
 }
 
 /// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces `$KEY` in the command.
@@ -140,13 +143,14 @@ async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -
 
 /// Sends the request and keeps its answers for the checks that follow.
 async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> Step {
-    let next = world.stage.case.scenario.steps.get(world.step + 1).and_then(|step| Check::of_step(&step.value));
-    let next = next.filter(|check| matches!(check.subject, Subject::Answers(_)));
+    let next = world.stage.case.scenario.steps.get(world.step + 1);
+    let was_sent_alone = next.is_some_and(|step| RustStep::of(step).is_some());
+    let next = next.and_then(|step| Check::of_step(&step.value)).filter(|check| matches!(check.subject, Subject::Answers(_)));
     let patience = patience(world, next.as_ref());
     let request = Request { action, repetition };
     // If this one fails, the team's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;
-    let exchange = Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step };
+    let exchange = Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step, was_sent_alone };
     exchange.record(world);
     // A write that failed unchecked would look like lost data later.
     if next.is_none() {

@@ -16,6 +16,8 @@ pub(crate) enum Premise {
     DataGone,
     /// A fault or another `When` step came before the check.
     Change,
+    /// The last `When` step did not fail.
+    ActionSucceeded,
     /// There was at least one of these to check, such as `acknowledged write`.
     AtLeastOne(&'static str),
     /// The team's own code used the deployment, and not some other Redis.
@@ -31,6 +33,9 @@ impl Premise {
             }
             Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
             Self::Change => "nothing happened to Redis before the check; add a step such as: When Redis is killed".into(),
+            Self::ActionSucceeded => {
+                "the last When step failed, so it may have done nothing; run one that succeeds before the check".into()
+            }
             Self::AtLeastOne(what) => format!("there was no {what} to check"),
             Self::Reached => {
                 "your own code never reached the deployment; connect to REDIS_URL in a command, or to deployment.redis() in Rust".into()
@@ -52,20 +57,22 @@ pub(crate) struct Grounds {
     pub(in crate::scenario::steps) block_flushes: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
-    /// Whether the team's own code has opened a connection, run a step or read an answer; `None` if the scenario has run none.
+    /// Whether the team's own code has opened a connection or called `kubectl`; `None` if the scenario has run none.
     pub(in crate::scenario::steps) reached: Option<Arc<AtomicBool>>,
-}
-
-impl Grounds {
-    pub(in crate::scenario::steps) fn reach(&mut self) {
-        self.reached.get_or_insert_default().store(true, Ordering::Relaxed);
-    }
+    /// A step in Rust has run a step or read an answer.
+    pub(in crate::scenario::steps) has_asked: bool,
+    /// A command has run on this machine.
+    pub(in crate::scenario::steps) has_commands: bool,
+    /// The index of the last `When` step that failed. The team's code may go on after it.
+    pub(in crate::scenario::steps) failed_action: Option<usize>,
 }
 
 impl World {
-    /// States what the team's own code rests on, once all of it has run.
+    /// States what the team's own code rests on, once all of it has run. A step that Rust code ran says nothing about where a command went.
     pub(crate) fn premise_of_own_code(&mut self) {
-        self.premise(Premise::Reached, self.grounds.reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed)));
+        let Grounds { reached, has_asked, has_commands, .. } = &self.grounds;
+        let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
+        self.premise(Premise::Reached, has_connected || *has_asked && !has_commands);
     }
 
     /// States what a check rests on. If that did not occur, the scenario goes on and may still fail, but it cannot pass.
@@ -83,6 +90,11 @@ impl World {
     /// States that a check is about what a fault or an earlier `When` step has left.
     pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
         self.premise(Premise::Change, self.last_action().is_some() || self.fault.began.is_some());
+        self.premise(Premise::ActionSucceeded, !self.has_last_action_failed());
+    }
+
+    pub(in crate::scenario::steps) fn has_last_action_failed(&self) -> bool {
+        self.grounds.failed_action.is_some_and(|failed| self.last_action() == Some(failed))
     }
 
     /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence that begins with the member.
