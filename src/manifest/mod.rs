@@ -21,6 +21,7 @@ pub(crate) use object::{
     image::Family,
     index::Index,
     meaning::meaning,
+    network_policy,
     yaml::only_document,
 };
 pub(crate) use redis::{

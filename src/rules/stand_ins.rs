@@ -111,7 +111,20 @@ fn not_found(line: &str) -> Option<&str> {
 
 /// How a symptom is known.
 pub(super) fn source(context: &Context<'_>) -> Source {
-    tool_of_probe(context).or_else(|| data_format(context)).map_or(Source::Observed, Source::from)
+    tool_of_probe(context).or_else(|| data_format(context)).map(Source::from).or_else(|| plugin_policy(context)).unwrap_or(Source::Observed)
+}
+
+/// The servers never reached each other, and a policy that the run does not enforce may allow that.
+fn plugin_policy(context: &Context<'_>) -> Option<Source> {
+    use ProblemKind::{ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers, SeveralMasters};
+    let why = context.facts.usage.unknown_policy.as_ref().filter(|_| !context.observation.before.problems.is_empty())?;
+    let is_apart = context.is(&[ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers, SeveralMasters]);
+    let may_wait_for_a_peer = context.is(&[ProblemKind::NotReady]) && context.facts.is_replicated();
+    let lacks_dns = context.crash().is_some_and(|crash| Logged::UnresolvedMaster.is_in(&crash.text));
+    (is_apart || may_wait_for_a_peer || lacks_dns).then(|| Source::StandIn {
+        reason: format!("A NetworkPolicy isolates Redis, and {why}."),
+        remedy: "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.".into(),
+    })
 }
 
 /// A tool that a probe or a hook of the server that is down does not find.

@@ -320,19 +320,22 @@ impl Connection {
         let port = entrance
             .server
             .map_or(entrance.port, |(server, _)| server.tls.as_ref().filter(|_| entrance.tls).map_or(server.port, |tls| tls.port));
-        match policies::access(network.set, client, &server, port) {
+        // A test pod with these labels would get the connections of others.
+        let is_behind_service = leads_to(found.service, client) && found.service.namespace() == self.workload.namespace;
+        let access = match policies::access(network.set, client, &server, port) {
+            Access::Admitted | Access::Blocked { .. } if is_behind_service => {
+                Access::Unknown("the Service of Redis selects its pods too".into())
+            }
+            access => access,
+        };
+        match access {
             Access::Open => return None,
-            // A pod with these labels would get the connections of others.
-            access
-                if matches!(access, Access::Unknown)
-                    || leads_to(found.service, client) && found.service.namespace() == self.workload.namespace =>
-            {
-                self.unknown
-                    .get_or_insert_with(|| "its network policies were not tested: they depend on the cluster's addresses or labels".into());
+            Access::Unknown(why) => {
+                self.unknown.get_or_insert_with(|| format!("its network policies were not tested: {why}"));
                 return None;
             }
             Access::Blocked { why, place } => self.add_fault(Fault { kind: FaultKind::Blocked, why, place, source: Source::Written }),
-            Access::Admitted | Access::Unknown => {}
+            Access::Admitted => {}
         }
         Some((self.workload.namespace.clone(), policies::class(network.set, client, &server)))
     }

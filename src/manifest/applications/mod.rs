@@ -9,7 +9,7 @@ mod connection;
 mod destination;
 mod fault;
 mod login;
-pub(crate) mod policies;
+mod policies;
 mod restore;
 mod settings;
 #[cfg(test)]
@@ -64,6 +64,8 @@ pub(crate) struct Applications {
     /// By Redis workload: the namespaces, Services and policies that decide whether its connections work.
     surroundings: BTreeMap<ObjectKey, BTreeMap<ObjectKey, Object>>,
     passwords: BTreeSet<String>,
+    /// [`Usage::unknown_policy`] by namespace.
+    unknown_policies: HashMap<String, String>,
     /// The Redis workloads of a Compose project for development.
     for_development: HashMap<ObjectKey, Development>,
 }
@@ -84,6 +86,8 @@ pub(crate) struct Usage {
     /// A client that uses it as a cache, whatever others do.
     pub(crate) cache: Option<Purpose>,
     pub(crate) restore: Option<Restore>,
+    /// Why the NetworkPolicies that isolate it are not all that decides who reaches it.
+    pub(crate) unknown_policy: Option<String>,
     /// What does not matter for its use is a hint.
     pub(crate) hides_findings: bool,
     /// `None` also if it only looks like a Redis for development, and a client or the user says what it is for.
@@ -160,6 +164,7 @@ impl Applications {
         }
         applications.for_development =
             set.all.objects.iter().filter_map(|object| object.development().map(|kind| (object.key(), kind))).collect();
+        applications.unknown_policies = policies::enforced_in_part(set, roles);
         let claims = restore::by_claim(set);
         let restores = roles.redis.iter().filter_map(|redis| Some((redis.server.id.workload.clone(), restore::find(set, redis, &claims)?)));
         Self { restores: restores.collect(), names: Names::of(set.all), ..applications }
@@ -277,6 +282,7 @@ impl Applications {
             purpose,
             cache: hints.iter().flatten().find(|purpose| purpose.kind == Use::Cache).cloned(),
             restore: self.restores.get(key).cloned(),
+            unknown_policy: self.unknown_policies.get(&key.namespace).cloned(),
             hides_findings,
             needs_no_advice: false,
         }

@@ -1,12 +1,14 @@
-//! Decides whether the NetworkPolicies of a set let one workload connect to another.
+//! Explains what the NetworkPolicies of a set do with the connection of an application.
 
 use crate::manifest::{
-    Index, Object, Place, Workload,
-    object::{json, json::list, selector},
+    Index, Object, Place, Roles, Workload,
+    object::{
+        json::{self, list},
+        network_policy::{Decision, Direction, Pod, decide, may_allow_dns, not_evaluated},
+    },
 };
 use serde_json::{Map, Value};
-
-pub(crate) const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
+use std::collections::HashMap;
 
 pub(super) enum Access {
     /// No policy isolates either workload.
@@ -16,89 +18,46 @@ pub(super) enum Access {
         why: String,
         place: Place,
     },
-    /// It depends on the cluster.
-    Unknown,
-}
-
-/// Whether any holds; `None` if that depends on one that is unknown.
-fn any(answers: impl Iterator<Item = Option<bool>>) -> Option<bool> {
-    let answers: Vec<_> = answers.collect();
-    [Some(true), None].into_iter().find(|answer| answers.contains(answer)).unwrap_or(Some(false))
-}
-
-fn selects(wanted: &Value, labels: &Map<String, Value>) -> bool {
-    wanted.is_null() || selector::matches(wanted, labels)
-}
-
-/// The policies that isolate a workload. `rules` is `ingress` or `egress`.
-pub(crate) fn isolating<'s>(set: &'s Index<'_>, workload: &Workload<'s>, rules: &str) -> Vec<&'s Object> {
-    let isolates = |policy: &&Object| {
-        let spec = &policy.json["spec"];
-        let applies = match list(spec, "/policyTypes") {
-            [] => rules == "ingress" || !list(spec, "/egress").is_empty(),
-            types => types.iter().any(|name| name.as_str().is_some_and(|name| name.eq_ignore_ascii_case(rules))),
-        };
-        applies && selects(&spec["podSelector"], workload.labels())
-    };
-    set.of_kind("NetworkPolicy", workload.object.namespace()).iter().copied().filter(isolates).collect()
-}
-
-/// Whether an entry of `from` or `to`, in a policy of namespace `own`, stands for this workload.
-fn is_peer(set: &Index<'_>, peer: &Value, own: &str, workload: &Workload<'_>) -> Option<bool> {
-    // Controllers add these labels to pods.
-    let is_added = ["kubernetes.io/pod-", "job-name"].iter().any(|label| peer["podSelector"].to_string().contains(label));
-    if peer.get("ipBlock").is_some() || is_added {
-        return None;
-    }
-    let (namespace, wanted) = (workload.object.namespace(), &peer["namespaceSelector"]);
-    if !selects(&peer["podSelector"], workload.labels()) || wanted.is_null() {
-        return Some(selects(&peer["podSelector"], workload.labels()) && namespace == own);
-    }
-    let written = set.named("Namespace", "", namespace);
-    let mut labels = written.map(|object| json::labels(&object.json).clone()).unwrap_or_default();
-    labels.insert(NAMESPACE_NAME.into(), namespace.into());
-    let keys = json::map(wanted, "/matchLabels").keys().map(String::as_str);
-    let mut keys = keys.chain(list(wanted, "/matchExpressions").iter().map(|expression| json::text(expression, "/key")));
-    let is_known = written.is_some() || namespace != "default" && keys.all(|key| key == NAMESPACE_NAME);
-    Some(selector::matches(wanted, &labels)).filter(|matches| *matches || is_known)
-}
-
-pub(crate) fn has_port(rule: &Value, port: u16, server: &Workload<'_>) -> bool {
-    let fits = |entry: &Value| match &entry["port"] {
-        Value::String(name) => server.containers().any(|container| container.port_named(name) == Some(port)),
-        number => number.as_u64().is_none_or(|first| (first..=entry["endPort"].as_u64().unwrap_or(first)).contains(&port.into())),
-    };
-    list(rule, "/ports").is_empty() || list(rule, "/ports").iter().any(fits)
+    /// With the reason.
+    Unknown(String),
 }
 
 /// `port` is that of the server's pods.
 pub(super) fn access(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'_>, port: u16) -> Access {
-    let mut access = Access::Open;
-    for (own, other, rules, peers) in [(server, client, "ingress", "from"), (client, server, "egress", "to")] {
-        let policies = isolating(set, own, rules);
-        let Some(first) = policies.first() else { continue };
-        let all = || policies.iter().flat_map(|policy| policy.items_at(&format!("/spec/{rules}"))).map(|(_, rule)| rule);
-        let admits = |rule: &Value| match rule[peers].as_array().filter(|peers| !peers.is_empty()) {
-            Some(peers) => any(peers.iter().map(|peer| is_peer(set, peer, own.object.namespace(), other))),
-            None => Some(true),
-        };
-        let (name, at) = (first.name(), |pointer: &str| first.place_of(pointer));
-        access = match any(all().filter(|rule| has_port(rule, port, server)).map(admits)) {
-            _ if rules == "egress" && !all().any(|rule| has_port(rule, 53, server)) => {
-                return Access::Blocked { why: format!("NetworkPolicy {name} lets it reach no DNS server"), place: at("/spec/egress") };
-            }
-            Some(false) if rules == "egress" => {
-                return Access::Blocked {
-                    why: format!("NetworkPolicy {name} lets it reach no Redis at port {port}"),
-                    place: at("/spec/egress"),
-                };
-            }
-            Some(false) => return not_admitted(first, client, port),
-            Some(true) if !matches!(access, Access::Unknown) => Access::Admitted,
-            _ => Access::Unknown,
-        };
+    let from = Pod::of(set, client);
+    let to = Pod::of(set, server);
+    let ingress = decide(set, Direction::Ingress, &from, &to, port);
+    if let Decision::Denied(policy) = ingress {
+        return not_admitted(policy, client, port);
     }
-    access
+    let of_client = from.policies(set, Direction::Egress);
+    if let Some(policy) = of_client.first().filter(|_| !may_allow_dns(&of_client) && from.plugin_policy(set).is_none()) {
+        return not_let_out(policy, "DNS server");
+    }
+    match (ingress, decide(set, Direction::Egress, &from, &to, port)) {
+        (_, Decision::Denied(policy)) => not_let_out(policy, &format!("Redis at port {port}")),
+        (Decision::Unknown(why), _) | (_, Decision::Unknown(why)) => Access::Unknown(why),
+        (Decision::Open, Decision::Open) => Access::Open,
+        _ => Access::Admitted,
+    }
+}
+
+/// By namespace, why a run may drop traffic between servers that production allows: it enforces only the standard policies.
+pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String, String> {
+    let mut reasons = HashMap::new();
+    for workload in roles.servers().filter_map(|server| Workload::of(set.get(&server.id.workload)?)) {
+        let pod = Pod::of(set, &workload);
+        let Some(policy) = pod.plugin_policy(set) else { continue };
+        if Direction::BOTH.into_iter().any(|direction| !pod.policies(set, direction).is_empty()) {
+            reasons.insert(pod.namespace.to_owned(), not_evaluated(policy));
+        }
+    }
+    reasons
+}
+
+fn not_let_out(policy: &Object, destination: &str) -> Access {
+    let why = format!("NetworkPolicy {} lets it reach no {destination}", policy.name());
+    Access::Blocked { why, place: policy.place_of(Direction::Egress.rules()) }
 }
 
 /// Points at the client's label that differs from what the policy asks for, or else at the policy.
@@ -120,10 +79,11 @@ fn not_admitted(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
 /// Which pod selectors of these namespaces' policies match. Workloads with equal results are the same to the policies.
 pub(super) fn class(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'_>) -> Vec<bool> {
     let policies = [client, server].into_iter().flat_map(|workload| set.of_kind("NetworkPolicy", workload.object.namespace()));
+    let pod = Pod::of(set, client);
     let mut class = Vec::new();
     for spec in policies.map(|policy| &policy.json["spec"]) {
         let peers = list(spec, "/ingress").iter().flat_map(|rule| list(rule, "/from"));
-        class.extend(peers.chain([spec]).map(|peer| selects(&peer["podSelector"], client.labels())));
+        class.extend(peers.chain([spec]).map(|peer| pod.is_selected_by(&peer["podSelector"])));
     }
     class
 }

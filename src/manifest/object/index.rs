@@ -16,6 +16,7 @@ type Label<'s> = (&'s str, Option<(&'s str, &'s str)>);
 /// A set, indexed. Lists are in the order of the set.
 pub(crate) struct Index<'s> {
     pub(crate) all: &'s ManifestSet,
+    pub(super) plugin_policies: Vec<&'s Object>,
     positions: HashMap<Key<'s>, usize>,
     /// By kind and namespace.
     kinds: HashMap<(&'s str, &'s str), Vec<&'s Object>>,
@@ -29,7 +30,8 @@ impl<'s> Index<'s> {
         let count = all.objects.len();
         let (positions, kinds) = (HashMap::with_capacity(count), HashMap::with_capacity(count));
         let (workloads, selectors) = (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
-        let mut index = Self { all, positions, kinds, workloads, selectors };
+        let plugin_policies = all.objects.iter().filter(|object| object.is_plugin_policy()).collect();
+        let mut index = Self { all, plugin_policies, positions, kinds, workloads, selectors };
         for (position, object) in all.objects.iter().enumerate() {
             let key @ (kind, namespace, _) = object.borrowed_key();
             index.positions.entry(key).or_insert(position);

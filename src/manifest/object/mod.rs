@@ -14,6 +14,7 @@ pub(super) mod index;
 pub mod json;
 pub mod kinds;
 pub(super) mod meaning;
+pub(crate) mod network_policy;
 pub(super) mod objects;
 pub mod pointer;
 pub mod quantity;

@@ -1,11 +1,10 @@
 //! A NetworkPolicy keeps the Redis pods from each other.
 
 use crate::{
-    manifest::{Object, applications::policies, roles::Server, selector},
+    manifest::{Object, network_policy::{Decision, Direction, Pod, decide}, roles::Server},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
 };
-use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "policy-blocks-replication",
@@ -41,12 +40,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// The first policy that selects the pods of this server, if none admits them to each other.
 fn separating<'a>(facts: &Facts<'a>, server: &Server) -> Option<&'a Object> {
     let workload = facts.workload(server).filter(|_| server.port != 0)?;
-    let is_own = |peer: &Value| peer.get("podSelector").is_none_or(|pods| selector::matches(pods, workload.labels()));
-    let admits = |rule: &Value| {
-        rule["from"].as_array().is_none_or(|peers| peers.is_empty() || peers.iter().any(is_own))
-            && policies::has_port(rule, server.port, &workload)
-    };
-    let isolating = policies::isolating(facts.set, &workload, "ingress");
-    let is_admitted = isolating.iter().flat_map(|policy| policy.items_at("/spec/ingress")).any(|(_, rule)| admits(rule));
-    isolating.first().copied().filter(|_| !is_admitted)
+    let pod = Pod::of(facts.set, &workload);
+    match decide(facts.set, Direction::Ingress, &pod, &pod, server.port) {
+        Decision::Denied(policy) => Some(policy),
+        Decision::Open | Decision::Allowed | Decision::Unknown(_) => None,
+    }
 }

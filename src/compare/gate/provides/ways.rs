@@ -5,8 +5,9 @@ use crate::{
     compare::gate::loss::Loss,
     manifest::{
         Object, Place,
-        applications::{Connection, Usage, Use, policies},
+        applications::{Connection, Usage, Use},
         json,
+        network_policy::{Direction, Pod, not_evaluated},
         roles::{Redis, ServicePort},
         selector,
     },
@@ -200,9 +201,15 @@ impl Followed<'_> {
             return None;
         }
         let workload = self.pair.new.workload(&self.new.server.id.workload)?;
-        let policy = *policies::isolating(&self.pair.new.index, &workload, "ingress").first()?;
+        let pod = Pod::of(&self.pair.new.index, &workload);
+        let policy = *pod.policies(&self.pair.new.index, Direction::Ingress).first()?;
         let (place, key) = (Some(policy.place_of("/spec/ingress")), policy.key());
         let fix = "Admit each client of this Redis at its port.";
+        if let Some(unknown) = pod.plugin_policy(&self.pair.new.index) {
+            let severity = if after.is_empty() { Severity::Untested } else { Severity::Warning };
+            let text = format!("{key} admits fewer clients than before, and {}.", not_evaluated(unknown));
+            return Some(self.loss(WAY_CLOSED, severity, place, text, "Check that one of these policies admits each client."));
+        }
         Some(if after.is_empty() {
             self.loss(
                 WAY_CLOSED,
@@ -223,11 +230,12 @@ const ANYONE: &str = "anyone";
 /// The peers that may connect to the port of a Redis, as they are written.
 fn admitted(view: &View<'_>, redis: &Redis) -> Option<BTreeSet<String>> {
     let (server, workload) = (&redis.server, view.workload(&redis.server.id.workload)?);
-    let isolating = policies::isolating(&view.index, &workload, "ingress");
+    let pod = Pod::of(&view.index, &workload);
+    let isolating = pod.policies(&view.index, Direction::Ingress);
     let ports: Vec<u16> = [server.port].into_iter().chain(server.tls.iter().map(|tls| tls.port)).collect();
     let rules = isolating.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress"));
     let mut all: BTreeSet<String> = isolating.is_empty().then(|| ANYONE.to_owned()).into_iter().collect();
-    for rule in rules.filter(|rule| ports.iter().any(|port| policies::has_port(rule, *port, &workload))) {
+    for rule in rules.filter(|rule| ports.iter().any(|port| pod.has_port_in(rule, *port))) {
         let peers = json::list(rule, "/from");
         all.extend(peers.iter().map(ToString::to_string).chain(peers.is_empty().then(|| ANYONE.to_owned())));
     }

@@ -2,8 +2,8 @@
 
 use crate::{
     manifest::{
-        Index, ManifestSet, Object, Place, Workload,
-        applications::policies::{NAMESPACE_NAME, has_port, isolating},
+        Index, Object, Place, Workload,
+        network_policy::{Direction, NAMESPACE_NAME, Pod, Term, Unmet},
         json, selector,
     },
     scenario::steps::Failure,
@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 /// A connection from a pod to Redis.
 pub(super) struct Attempt<'a> {
-    pub(super) set: &'a ManifestSet,
+    pub(super) set: &'a Index<'a>,
     pub(super) redis: Workload<'a>,
     pub(super) namespace: &'a str,
     pub(super) labels: Map<String, Value>,
@@ -30,7 +30,7 @@ struct Entry<'a> {
 }
 
 /// A term of an entry that the connection does not meet.
-struct Unmet {
+struct Mismatch {
     text: String,
     change: String,
     place: Place,
@@ -46,7 +46,7 @@ impl<'a> Attempt<'a> {
         }
         // The entry for replication was not meant for this pod.
         entries.retain(|entry| !entry.peer.is_some_and(|peer| selects_by_label(&peer["podSelector"], self.redis.labels())));
-        let mut candidates: Vec<Vec<Unmet>> = entries.iter().map(|entry| self.unmet(entry)).collect();
+        let mut candidates: Vec<Vec<Mismatch>> = entries.iter().map(|entry| self.unmet(entry)).collect();
         let fewest = candidates.iter().map(Vec::len).min();
         candidates.retain(|unmet| Some(unmet.len()) == fewest);
         let change = match &candidates[..] {
@@ -85,9 +85,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn policies(&self) -> Vec<&'a Object> {
-        let index = Index::of(self.set);
-        let keys: Vec<_> = isolating(&index, &self.redis, "ingress").into_iter().map(Object::key).collect();
-        keys.iter().filter_map(|key| self.set.get(key)).collect()
+        Pod::of(self.set, &self.redis).policies(self.set, Direction::Ingress)
     }
 
     /// Address ranges are left out: what they admit depends on the cluster.
@@ -106,47 +104,53 @@ impl<'a> Attempt<'a> {
         entries
     }
 
-    fn unmet(&self, entry: &Entry<'_>) -> Vec<Unmet> {
-        let Entry { policy, rule, pointer, peer } = entry;
-        let (namespace, port, mut all) = (self.namespace, self.port, Vec::new());
-        let mut add = |field: String, text: String, change: String| {
-            all.push(Unmet { text: format!("NetworkPolicy {} {text}", policy.name()), change, place: policy.place_of(&field) });
-        };
-        if !policy.at(rule).is_some_and(|written| has_port(written, port, &self.redis)) {
-            add(format!("{rule}/ports"), format!("does not list port {port} in this rule"), format!("Add port {port} to the rule."));
+    fn unmet(&self, entry: &Entry<'_>) -> Vec<Mismatch> {
+        let port = self.port;
+        let mut all = Vec::new();
+        if !entry.policy.at(&entry.rule).is_some_and(|rule| Pod::of(self.set, &self.redis).has_port_in(rule, port)) {
+            let text = format!("does not list port {port} in this rule");
+            all.push(entry.mismatch(&format!("{}/ports", entry.rule), &text, format!("Add port {port} to the rule.")));
         }
-        let Some(peer) = peer else { return all };
-        if peer["namespaceSelector"].is_null() && namespace != policy.namespace() {
-            let text = format!("has no `namespaceSelector` here, so it admits only pods of {}", policy.namespace());
-            add(pointer.clone(), text, format!("Give the peer a `namespaceSelector` for {namespace}."));
-        }
-        let selectors = [
-            ("podSelector", self.labels.clone(), "the pod".to_owned()),
-            ("namespaceSelector", self.namespace_labels(), format!("namespace {namespace}")),
-        ];
-        for (field, labels, owner) in selectors {
-            for (key, term) in unmet_terms(&peer[field], &labels) {
-                let has =
-                    labels.get(&key).and_then(Value::as_str).map_or_else(|| format!("no label {key}"), |value| format!("`{key}: {value}`"));
-                let change = match key.as_str() {
-                    NAMESPACE_NAME => format!("Let the `{field}` select {owner}."),
-                    _ => format!("Correct the label `{key}` of {owner}, or that term of the `{field}`."),
-                };
-                add(format!("{pointer}/{field}"), format!("asks for `{term}`, and {owner} has {has}"), change);
-            }
-        }
+        let Some(peer) = entry.peer else { return all };
+        let namespace_labels = self.namespace_labels();
+        let client = Pod { namespace: self.namespace, labels: &self.labels, namespace_labels: Some(&namespace_labels), spec: &Value::Null };
+        all.extend(client.unmet(peer, entry.policy.namespace()).iter().map(|unmet| entry.explain(unmet, self.namespace)));
         all
     }
 
     /// As the manifests have them, or as the run made them.
     fn namespace_labels(&self) -> Map<String, Value> {
-        let mut labels = match self.set.of_kind("Namespace").find(|object| object.name() == self.namespace) {
+        match self.set.named("Namespace", "", self.namespace) {
             Some(written) => json::labels(&written.json).clone(),
             None if self.namespace == self.redis.object.namespace() => Map::new(),
             None => Map::from_iter([("name".to_owned(), json!(self.namespace))]),
+        }
+    }
+}
+
+impl Entry<'_> {
+    fn explain(&self, unmet: &Unmet, namespace: &str) -> Mismatch {
+        match unmet {
+            Unmet::OwnNamespace => {
+                let text = format!("has no `namespaceSelector` here, so it admits only pods of {}", self.policy.namespace());
+                self.mismatch(&self.pointer, &text, format!("Give the peer a `namespaceSelector` for {namespace}."))
+            }
+            Unmet::PodLabel(term) => self.explain_label(term, "podSelector", "the pod"),
+            Unmet::NamespaceLabel(term) => self.explain_label(term, "namespaceSelector", &format!("namespace {namespace}")),
+        }
+    }
+
+    fn explain_label(&self, Term { key, text, found }: &Term, field: &str, owner: &str) -> Mismatch {
+        let has = found.as_ref().map_or_else(|| format!("no label {key}"), |value| format!("`{key}: {value}`"));
+        let change = match key.as_str() {
+            NAMESPACE_NAME => format!("Let the `{field}` select {owner}."),
+            _ => format!("Correct the label `{key}` of {owner}, or that term of the `{field}`."),
         };
-        labels.insert(NAMESPACE_NAME.into(), json!(self.namespace));
-        labels
+        self.mismatch(&format!("{}/{field}", self.pointer), &format!("asks for `{text}`, and {owner} has {has}"), change)
+    }
+
+    fn mismatch(&self, pointer: &str, text: &str, change: String) -> Mismatch {
+        Mismatch { text: format!("NetworkPolicy {} {text}", self.policy.name()), change, place: self.policy.place_of(pointer) }
     }
 }
 
@@ -158,23 +162,10 @@ fn selects_by_label(wanted: &Value, labels: &Map<String, Value>) -> bool {
     has_terms(wanted) && selector::matches(wanted, labels)
 }
 
-/// The key and the text of each term that the labels do not meet.
-fn unmet_terms(wanted: &Value, labels: &Map<String, Value>) -> Vec<(String, String)> {
-    let mut terms = Vec::new();
-    for (key, value) in json::map(wanted, "/matchLabels").iter().filter(|(key, value)| labels.get(*key) != Some(*value)) {
-        terms.push((key.clone(), format!("{key}: {}", value.as_str().unwrap_or_default())));
-    }
-    for expression in json::list(wanted, "/matchExpressions").iter().filter(|expression| !selector::meets(expression, labels)) {
-        let (key, operator) = (json::text(expression, "/key"), json::text(expression, "/operator"));
-        let values: Vec<&str> = json::list(expression, "/values").iter().filter_map(Value::as_str).collect();
-        terms.push((key.to_owned(), format!("{key} {operator} {}", values.join(", ")).trim_end().to_owned()));
-    }
-    terms
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::ManifestSet;
     use rstest::rstest;
 
     const SET: &str = "apiVersion: v1
@@ -195,7 +186,7 @@ spec:
     fn explained(rule: &str, namespace: &str, explain: impl FnOnce(&Attempt<'_>) -> Failure) -> String {
         let set = ManifestSet::parse(&SET.replace("RULE", rule), "a.yaml").expect("manifests");
         let (redis, labels) = (set.workloads().next().expect("a pod"), Map::from_iter([("app".to_owned(), json!("shop"))]));
-        explain(&Attempt { set: &set, redis, namespace, labels, port: 6379 }).to_string()
+        explain(&Attempt { set: &Index::of(&set), redis, namespace, labels, port: 6379 }).to_string()
     }
 
     #[rstest]

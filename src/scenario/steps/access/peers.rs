@@ -2,7 +2,7 @@
 
 use super::visitors::{Connection, Peer};
 use crate::{
-    manifest::{ManifestSet, Place, Workload, applications::policies::NAMESPACE_NAME, json, selector},
+    manifest::{ManifestSet, Place, Workload, json, network_policy::NAMESPACE_NAME, selector},
     scenario::steps::{
         Failure, Step, World,
         stage::{variants::access::client_workloads, workload::Redis},

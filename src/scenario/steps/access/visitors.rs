@@ -2,7 +2,7 @@
 
 use super::ingress::Attempt;
 use crate::{
-    manifest::{Place, Workload},
+    manifest::{Index, Place, Workload, network_policy::{Pod, not_evaluated}},
     scenario::steps::{
         Failure, Premise, Step, World,
         manifests::pods::lone_pod,
@@ -21,7 +21,7 @@ use crate::{
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fmt,
@@ -104,6 +104,20 @@ impl Stage {
     }
 }
 
+/// A run does not enforce a network plugin's own policies, so its connections prove nothing about pods that one of those selects.
+async fn require_standard_policies(stage: &Stage, peers: impl IntoIterator<Item = &Peer>) -> Step {
+    let written = stage.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+    let index = Index::of(&written);
+    let redis = stage.redis_object()?;
+    let mut unknown = Workload::of(&redis).and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index));
+    for peer in peers {
+        let labels = peer.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        let pod = Pod { namespace: &peer.namespace, labels: &labels, namespace_labels: None, spec: &Value::Null };
+        unknown = unknown.or(pod.plugin_policy(&index));
+    }
+    unknown.map_or(Ok(()), |policy| Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()])))
+}
+
 /// The reply, or why no connection opened. An error reply counts as reached.
 async fn reaches(client: &Client, host: &str, port: u16) -> Step<Result<String, String>> {
     let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
@@ -134,6 +148,7 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
 impl World {
     pub(super) async fn try_connections(&mut self, connections: Vec<Connection>) -> Step {
         self.stage.target().await?.capability(Capability::NetworkPolicies).await?;
+        require_standard_policies(&self.stage, connections.iter().map(|connection| &connection.from)).await?;
         let (members, place) = (self.every_redis().await?, self.stage.place_of_policy("/spec/ingress"));
         let workload = self.stage.redis()?.workload;
         let mut unasked = None;
@@ -158,6 +173,7 @@ impl World {
         let until = Instant::now() + LEARNED;
         let (set, object, mut failures) = (self.stage.set()?, self.stage.redis_object()?, Vec::new());
         let redis = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
+        let index = Index::of(&set);
         for Connection { from, port, allowed } in may.iter().chain(&may_not) {
             let visitor = &visitors[from];
             let found = try_join_all(members.iter().map(|member| async move {
@@ -171,7 +187,7 @@ impl World {
             let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
             let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
             let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-            let attempt = Attempt { set: &set, redis, namespace: &from.namespace, labels, port: *port };
+            let attempt = Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
             let failure = if *allowed {
                 attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
             } else {
@@ -190,6 +206,7 @@ impl World {
 #[then(expr = "no Redis pod reaches a pod in namespace {string} with the label {string}")]
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
+    require_standard_policies(&world.stage, [&peer]).await?;
     let visitor = world.stage.visitor(&peer).await?;
     let (target, members, place) = (world.stage.target().await?, world.every_redis().await?, world.stage.place_of_policy("/spec/egress"));
     // Somebody must reach it, or silence would prove nothing.

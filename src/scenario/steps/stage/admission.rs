@@ -1,7 +1,7 @@
 //! How clients of scenarios get past the manifests' network policies: by policies of their own, since policies add up.
 
 use crate::{
-    manifest::{Object, Place, json},
+    manifest::{Object, Place, json, network_policy::Direction},
     scenario::steps::Step,
     targets::{CLIENT_LABEL, Target},
 };
@@ -33,7 +33,7 @@ pub(crate) async fn admit_to(target: &dyn Target, namespace: &str, pod: &str, la
     }
     let selector = json!({ "matchLabels": labels });
     let into = (pod.to_owned(), json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] }));
-    let out = theirs.iter().filter(|policy| isolates(policy, "Egress")).map(|policy| {
+    let out = theirs.iter().filter(|policy| Direction::Egress.is_limited_by(policy)).map(|policy| {
         let spec = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Egress"], "egress": [{ "to": [{ "podSelector": selector }] }] });
         (format!("{}-to-{pod}", name(policy)), spec)
     });
@@ -44,10 +44,6 @@ pub(crate) async fn admit_to(target: &dyn Target, namespace: &str, pod: &str, la
 
 fn network_policy(namespace: &str, name: &str, spec: &Value) -> Value {
     json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": { "name": name, "namespace": namespace }, "spec": spec })
-}
-
-fn isolates(policy: &Value, direction: &str) -> bool {
-    json::list(policy, "/spec/policyTypes").iter().any(|of| of == direction)
 }
 
 fn name(policy: &Value) -> &str {
@@ -61,14 +57,14 @@ fn beside(policy: &Value) -> Vec<Value> {
     let ours = |name: String, spec: Value| network_policy(json::text(policy, "/metadata/namespace"), &name, &spec);
     let into = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Ingress"], "ingress": [{ "from": [{ "podSelector": client }] }] });
     let out = json!({ "podSelector": client, "policyTypes": ["Egress"], "egress": [{}] });
-    let into = isolates(policy, "Ingress").then(|| {
+    let into = Direction::Ingress.is_limited_by(policy).then(|| {
         let mut into = ours(format!("{}-{OURS}", name(policy)), into);
         // Alone it would isolate the pods, so it is deleted with the original.
         into["metadata"]["ownerReferences"] = json!([{ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
             "name": policy["metadata"]["name"], "uid": policy["metadata"]["uid"] }]);
         into
     });
-    into.into_iter().chain(isolates(policy, "Egress").then(|| ours(OURS.to_owned(), out))).collect()
+    into.into_iter().chain(Direction::Egress.is_limited_by(policy).then(|| ours(OURS.to_owned(), out))).collect()
 }
 
 #[cfg(test)]

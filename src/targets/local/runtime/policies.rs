@@ -1,5 +1,6 @@
 //! Network policies as packet filter: a table of its own, so that Services and cuts change nothing of it, nor it of them.
 
+pub use crate::manifest::network_policy::Direction;
 use crate::targets::links::no_rules;
 use std::{
     collections::BTreeSet,
@@ -16,15 +17,6 @@ pub struct Isolation {
     pub direction: Direction,
     /// Each allows some; without any, all are dropped.
     pub allowed: BTreeSet<Allowed>,
-}
-
-/// The direction of a new connection, as the isolated pod sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// It comes in.
-    Ingress,
-    /// It goes out.
-    Egress,
 }
 
 /// Connections that are allowed: with these peers, at these ports of the destination.

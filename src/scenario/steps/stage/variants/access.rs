@@ -2,7 +2,7 @@
 
 use super::edit::{Program, add_options, field, put, set_variable};
 use crate::{
-    manifest::{ManifestSet, Object, Roles, Workload, json, roles::ContainerId},
+    manifest::{ManifestSet, Object, Roles, Workload, json, network_policy::Direction, roles::ContainerId},
     plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, Step,
@@ -56,7 +56,7 @@ pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> St
 /// Policies add up, so a tree that already has one for Redis is tested with its own.
 pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
     let redis = Redis::in_set(set, None)?;
-    let is_for_egress = |policy: &Object| json::list(&policy.json, "/spec/policyTypes") == ["Egress"];
+    let is_for_egress = |policy: &Object| !Direction::Ingress.is_limited_by(&policy.json);
     if !redis.role.policies.iter().filter_map(|key| set.get(key)).all(is_for_egress) {
         return Ok(());
     }
