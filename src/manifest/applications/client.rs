@@ -1,6 +1,6 @@
 //! A container that may use Redis: its settings, and where it may have further ones.
 
-use super::settings::{self, Setting};
+use crate::manifest::redis::roles::clients::settings::{self, Setting};
 use crate::manifest::{Container, Index, object::json};
 
 /// The images of servers that take no address of a Redis from their variables.

@@ -2,15 +2,14 @@
 
 use super::{
     client::{Bundled, Client},
-    configured::Configured,
     destination::{Destination, Entrance, Found, Network},
-    fault::{Fault, FaultKind, Sources},
+    fault::{Fault, FaultKind},
     login,
     login::Login,
     policies,
     policies::Access,
-    settings::Setting,
 };
+use crate::manifest::redis::roles::clients::{configured::{Configured, Sources}, settings::Setting};
 use crate::manifest::{ObjectKey, Place, Source, Workload, object::index::leads_to, redis::roles::Redis};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;

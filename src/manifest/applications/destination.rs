@@ -1,6 +1,6 @@
 //! Finds where a host name leads from a workload, as the DNS of Kubernetes or of Docker Compose would.
 
-use super::settings::is_placeholder;
+use crate::manifest::redis::roles::clients::settings::is_placeholder;
 use crate::{
     base::products,
     manifest::{

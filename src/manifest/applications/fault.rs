@@ -1,6 +1,6 @@
 //! What can be wrong with a connection, and how each of its facts is known.
 
-use crate::manifest::{Place, Source};
+use crate::manifest::{Place, Source, redis::roles::clients::configured::Sources};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
@@ -34,18 +34,6 @@ impl FaultKind {
     pub(crate) fn needs_event(self) -> bool {
         self >= Self::UserLost
     }
-}
-
-/// How each fact of a client's configuration is known.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Sources {
-    /// That the application connects to this host at all.
-    pub(super) host: Source,
-    pub(super) port: Source,
-    pub(super) tls: Source,
-    pub(super) user: Source,
-    pub(super) password: Source,
-    pub(super) database: Source,
 }
 
 impl Sources {

@@ -3,10 +3,9 @@
 use super::{
     Fault, FaultKind,
     client::{Client, has_hidden_settings},
-    configured::Configured,
     destination::Network,
-    settings::{Setting, is_placeholder},
 };
+use crate::manifest::redis::roles::clients::{configured::Configured, settings::{Setting, is_placeholder}};
 use crate::{
     base::redact::names::{Kind, usual_words},
     manifest::{

@@ -2,16 +2,13 @@
 //!
 //! It reads the whole set as it is written. A stand-in for a missing Secret would decide whether a password fits.
 
-mod address;
 mod client;
-mod configured;
 mod connection;
 mod destination;
 mod fault;
 mod login;
 mod policies;
 mod restore;
-mod settings;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -21,13 +18,13 @@ mod workers;
 use self::{
     client::{Bundled, Client, Evidence},
     destination::{NOT_ELSEWHERE, Network},
-    settings::Setting,
 };
 use super::{
     Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Source, Workload,
     redis::{relevant::left_alone, roles::Redis},
     render::compose::{Development, Names},
 };
+use crate::manifest::redis::roles::clients::{configured, settings::Setting};
 use crate::base::{products, redact::Redactor};
 pub(crate) use connection::{Connection, Dial, Outdated, Via, is_for_readers};
 pub(crate) use fault::{Fault, FaultKind};

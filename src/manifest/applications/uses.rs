@@ -2,10 +2,9 @@
 
 use super::{
     client::{Bundled, Client, Evidence},
-    configured::Configured,
     destination::Network,
-    settings::Setting,
 };
+use crate::manifest::redis::roles::clients::{configured::Configured, settings::Setting};
 use crate::{
     base::products,
     manifest::{

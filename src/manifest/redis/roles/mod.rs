@@ -2,7 +2,7 @@
 
 mod around;
 mod capacity;
-mod clients;
+pub(in crate::manifest) mod clients;
 mod conf;
 mod data;
 mod disk;

@@ -5,24 +5,24 @@ use crate::base::{products, redact::percent_decoded};
 
 #[derive(Clone, Default, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
-pub(super) struct Address {
+pub(in crate::manifest) struct Address {
     /// Each with its port, if one is written. A host may be a placeholder.
-    pub(super) hosts: Vec<(String, Option<u16>)>,
+    pub(in crate::manifest) hosts: Vec<(String, Option<u16>)>,
     /// Its scheme says that it is a Redis.
-    pub(super) is_url: bool,
-    pub(super) has_sentinels: bool,
-    pub(super) master: Option<String>,
-    pub(super) user: Option<String>,
-    pub(super) password: Option<String>,
-    pub(super) database: Option<u32>,
-    pub(super) tls: Option<bool>,
+    pub(in crate::manifest) is_url: bool,
+    pub(in crate::manifest) has_sentinels: bool,
+    pub(in crate::manifest) master: Option<String>,
+    pub(in crate::manifest) user: Option<String>,
+    pub(in crate::manifest) password: Option<String>,
+    pub(in crate::manifest) database: Option<u32>,
+    pub(in crate::manifest) tls: Option<bool>,
     /// Why clients cannot parse the URL.
-    pub(super) flaw: Option<&'static str>,
+    pub(in crate::manifest) flaw: Option<&'static str>,
 }
 
 impl Address {
     /// `None` if the text is no such address.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(in crate::manifest) fn parse(text: &str) -> Option<Self> {
         let (text, mut address) = (text.trim().trim_start_matches('[').trim_end_matches(']'), Self::default());
         let parts = || text.split([',', ';']).map(|part| part.trim().trim_matches(['"', '\''])).filter(|part| !part.is_empty());
         if parts().all(|part| part.contains("://")) {

@@ -12,21 +12,21 @@ const CONFIG_FILES: [&str; 9] = [".properties", ".yaml", ".yml", ".json", ".toml
 const ENVIRONMENTS: [&str; 12] =
     ["ci", "dev", "development", "dist", "example", "local", "prod", "production", "sample", "staging", "template", "test"];
 
-pub(super) struct Setting {
+pub(in crate::manifest) struct Setting {
     /// `REDIS_HOST`, `--redis-url`, `spring.data.redis.host`.
-    pub(super) name: String,
+    pub(in crate::manifest) name: String,
     /// The words of the name in lower case, without numbers.
-    pub(super) words: Vec<String>,
+    pub(in crate::manifest) words: Vec<String>,
     /// `None` if it is in a Secret or ConfigMap that no file holds, or in an unset variable of Compose.
-    pub(super) value: Option<String>,
+    pub(in crate::manifest) value: Option<String>,
     /// That Secret or ConfigMap, with the key.
-    pub(super) holder: Option<(ObjectKey, String)>,
-    pub(super) place: Place,
-    pub(super) is_in_file: bool,
+    pub(in crate::manifest) holder: Option<(ObjectKey, String)>,
+    pub(in crate::manifest) place: Place,
+    pub(in crate::manifest) is_in_file: bool,
     /// The env files, ConfigMap or Secret of which the container takes all variables, if it is one of those.
-    pub(super) bundles: Vec<String>,
+    pub(in crate::manifest) bundles: Vec<String>,
     /// How it is known that the application gets it.
-    pub(super) source: Source,
+    pub(in crate::manifest) source: Source,
 }
 
 impl Setting {
@@ -36,32 +36,32 @@ impl Setting {
         Self { name: name.to_owned(), words, value, holder: None, place, is_in_file: false, bundles: Vec::new(), source: Source::Written }
     }
 
-    pub(super) fn has_word(&self, words: &[&str]) -> bool {
+    pub(in crate::manifest) fn has_word(&self, words: &[&str]) -> bool {
         self.words.iter().any(|word| words.contains(&word.as_str()))
     }
 
-    pub(super) fn is_bundled(&self) -> bool {
+    pub(in crate::manifest) fn is_bundled(&self) -> bool {
         !self.bundles.is_empty()
     }
 
     /// Whether a word of its name is that of Redis or of a server like it.
-    pub(super) fn has_product_name(&self) -> bool {
+    pub(in crate::manifest) fn has_product_name(&self) -> bool {
         self.words.iter().any(|word| products::is_any_server(word))
     }
 
     /// The value, unless a part of it is filled in later.
-    pub(super) fn known(&self) -> Option<&str> {
+    pub(in crate::manifest) fn known(&self) -> Option<&str> {
         self.value.as_deref().filter(|value| !is_placeholder(value))
     }
 }
 
 /// Whether a shell, a template or a secret store replaces this text or a part of it.
-pub(super) fn is_placeholder(text: &str) -> bool {
+pub(in crate::manifest) fn is_placeholder(text: &str) -> bool {
     ["$", "{{", "%(", "ENC[", "ENC(", "vault:", "ref+"].iter().any(|mark| text.contains(mark)) || text.contains('<') && text.contains('>')
 }
 
 /// Variables come first, because they override files.
-pub(super) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
+pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
     let environment = set.environment(container);
     let known: HashMap<&str, Option<&str>> = environment.iter().map(|one| (one.name.as_str(), one.value.as_deref())).collect();
     let mut settings = Vec::new();

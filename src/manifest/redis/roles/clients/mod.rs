@@ -1,5 +1,9 @@
 //! Who uses Redis: containers whose environment, files or words name one of its Services.
 
+mod address;
+pub(in crate::manifest) mod configured;
+pub(in crate::manifest) mod settings;
+
 use super::{ServicePort, environment::Variable, mounted::File};
 use crate::manifest::{Container, ObjectKey, Place};
 use std::{collections::HashMap, str::FromStr};

@@ -2,7 +2,6 @@
 
 use super::{
     address::Address,
-    fault::Sources,
     settings::{Setting, is_placeholder},
 };
 use crate::{
@@ -42,21 +41,33 @@ const ROLES: [&str; 10] = ["sentinel", "master", "primary", "cluster", "write", 
 const OTHERS: [&str; 10] = ["exporter", "metrics", "commander", "insight", "listen", "bind", "http", "ui", "announce", "image"];
 const SWITCHES: [&str; 5] = ["enabled", "enable", "use", "disabled", "disable"];
 
+/// How each fact of a client's configuration is known.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Sources {
+    /// That the application connects to this host at all.
+    pub(in crate::manifest) host: Source,
+    pub(in crate::manifest) port: Source,
+    pub(in crate::manifest) tls: Source,
+    pub(in crate::manifest) user: Source,
+    pub(in crate::manifest) password: Source,
+    pub(in crate::manifest) database: Source,
+}
+
 /// What a container is told about one Redis.
-pub(super) struct Configured<'s> {
-    pub(super) setting: &'s Setting,
+pub(in crate::manifest) struct Configured<'s> {
+    pub(in crate::manifest) setting: &'s Setting,
     /// The words of its name before `host` or `url`.
-    pub(super) stem: &'s [String],
-    pub(super) address: Address,
+    pub(in crate::manifest) stem: &'s [String],
+    pub(in crate::manifest) address: Address,
     /// It is a Redis wherever it leads. Otherwise it counts only if it leads to one.
-    pub(super) is_redis: bool,
+    pub(in crate::manifest) is_redis: bool,
     /// The settings that the address is completed by.
-    pub(super) user: Option<&'s Setting>,
-    pub(super) password: Option<&'s Setting>,
-    pub(super) sentinel_password: Option<&'s Setting>,
-    pub(super) sources: Sources,
+    pub(in crate::manifest) user: Option<&'s Setting>,
+    pub(in crate::manifest) password: Option<&'s Setting>,
+    pub(in crate::manifest) sentinel_password: Option<&'s Setting>,
+    pub(in crate::manifest) sources: Sources,
     /// The setting that keeps the application from using it, such as `redis.enabled: false`.
-    pub(super) switched_off_by: Option<&'s Setting>,
+    pub(in crate::manifest) switched_off_by: Option<&'s Setting>,
 }
 
 fn is_among(word: &str, words: &[&str]) -> bool {
@@ -87,12 +98,12 @@ fn host_source(setting: &Setting, address: &Address) -> Source {
 }
 
 /// Whether its name says that it holds the address of a Redis.
-pub(super) fn names_a_redis(setting: &Setting) -> bool {
+pub(in crate::manifest) fn names_a_redis(setting: &Setting) -> bool {
     let is_address = setting.words.last().is_some_and(|last| is_among(last, &HOSTS)) || setting.has_word(&STRINGS[1..]);
     is_address && setting.has_product_name() && !setting.has_word(&OTHERS)
 }
 
-pub(super) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
+pub(in crate::manifest) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
     settings.iter().filter(|setting| !setting.has_word(&OTHERS)).filter_map(|setting| Configured::of(setting, settings)).collect()
 }
 
