@@ -43,6 +43,24 @@ impl Address {
         (address.is_url || !address.hosts.is_empty()).then_some(address)
     }
 
+    /// The hosts in any text, such as a script: words with a scheme, a port or dots. With `bare`, each word counts.
+    pub(super) fn within(text: &str, bare: bool) -> impl Iterator<Item = Self> {
+        let words = text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter));
+        words.filter(move |word| bare || word.contains(['.', ':'])).filter_map(move |word| Self::of_word(word, bare))
+    }
+
+    fn of_word(word: &str, bare: bool) -> Option<Self> {
+        let has_scheme = word.contains("://");
+        let rest = word.split_once("://").map_or(word, |(_, rest)| rest);
+        let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);
+        let (authority, path) = rest.split_once(['/', '?']).unwrap_or((rest, ""));
+        // The port of a URL may be filled in later.
+        let without_port = authority.split_once(':').filter(|_| has_scheme).map(|(name, _)| name);
+        let (name, port) = [authority].into_iter().chain(without_port).filter(|text| !is_placeholder(text)).find_map(host)?;
+        let looks_like_a_host = has_scheme || port.is_some() || name.contains('.');
+        (bare || looks_like_a_host).then(|| Self { hosts: vec![(name, port)], database: path.parse().ok(), ..Self::default() })
+    }
+
     fn read_url(&mut self, url: &str) -> Option<()> {
         let (scheme, rest) = url.split_once("://")?;
         let scheme = scheme.to_lowercase();
@@ -143,6 +161,20 @@ mod tests {
     #[case("redis://:$(PASSWORD)@${HOST}:${PORT}", Some(false))]
     fn a_flaw_is_no_other_protocol(#[case] text: &str, #[case] has_flaw: Option<bool>) {
         assert_eq!(Address::parse(text).map(|address| address.flaw.is_some()), has_flaw);
+    }
+
+    #[rstest::rstest]
+    #[case("redis://:pw@redis:6379/2", false, vec![("redis", Some(6379), Some(2))])]
+    #[case("redis-0.h:6379,redis-1.h:6379,abortConnect=false", false, vec![("redis-0.h", Some(6379), None), ("redis-1.h", Some(6379), None)])]
+    #[case("redis", true, vec![("redis", None, None)])]
+    #[case("redis", false, vec![])]
+    #[case("tcp://redis:$PORT", false, vec![("redis", None, None)])]
+    #[case("redis-cli -h redis.a.svc ping", false, vec![("redis.a.svc", None, None)])]
+    #[case("name: redis", false, vec![])]
+    fn hosts_are_found_in_texts(#[case] text: &str, #[case] bare: bool, #[case] hosts: Vec<(&str, Option<u16>, Option<u32>)>) {
+        let found: Vec<_> = Address::within(text, bare).collect();
+        let seen: Vec<_> = found.iter().map(|address| (address.hosts[0].0.as_str(), address.hosts[0].1, address.database)).collect();
+        assert_eq!(seen, hosts);
     }
 
     proptest! {

@@ -39,6 +39,9 @@ const STRINGS: [&str; 5] = ["connection", "string", "strings", "connectionstring
 const ROLES: [&str; 10] = ["sentinel", "master", "primary", "cluster", "write", "read", "replica", "slave", "reader", "service"];
 /// Names with one of these words are about another program, or about the container itself.
 const OTHERS: [&str; 10] = ["exporter", "metrics", "commander", "insight", "listen", "bind", "http", "ui", "announce", "image"];
+/// Parts of the names of variables that may hold a bare host name: `REDIS_SERVICE` may, `CACHE_DRIVER` does not.
+const MAYBE_HOSTS: [&str; 12] =
+    ["host", "addr", "url", "uri", "server", "endpoint", "node", "dsn", "connection", "sentinel", "service", "master"];
 const SWITCHES: [&str; 5] = ["enabled", "enable", "use", "disabled", "disable"];
 
 /// How each fact of a client's configuration is known.
@@ -107,15 +110,35 @@ pub(in crate::manifest) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
     settings.iter().filter(|setting| !setting.has_word(&OTHERS)).filter_map(|setting| Configured::of(setting, settings)).collect()
 }
 
+/// The addresses in one setting that have a wanted host: the one that it configures, or else those that its text mentions.
+pub(super) fn mentioned(setting: &Setting, settings: &[Setting], is_wanted: impl Fn(&str) -> bool) -> Vec<Address> {
+    let has_wanted_host = |address: &Address| address.hosts.iter().any(|(host, _)| is_wanted(host));
+    // A bare name in a file that may not be read shows too little.
+    let is_given = setting.source == Source::Written && !setting.has_word(&OTHERS);
+    if let Some(configured) = Configured::of(setting, settings).filter(|one| is_given && has_wanted_host(&one.address)) {
+        return vec![configured.address];
+    }
+    let name = setting.name.to_lowercase();
+    let is_variable = !setting.is_in_file && !name.starts_with('-');
+    let may_be_bare = is_variable && MAYBE_HOSTS.iter().any(|part| name.contains(part));
+    let within = Address::within(setting.value.as_deref().unwrap_or_default(), may_be_bare).filter(has_wanted_host);
+    within.map(|address| Configured::completed(setting, address, false, settings).address).collect()
+}
+
 impl<'s> Configured<'s> {
     fn of(setting: &'s Setting, settings: &'s [Setting]) -> Option<Self> {
-        let mut address = Address::parse(setting.value.as_deref()?)?;
+        let address = Address::parse(setting.value.as_deref()?)?;
         let has_port = |ports: &[u16]| address.hosts.iter().any(|(_, port)| port.is_some_and(|port| ports.contains(&port)));
         let is_redis = address.is_url || names_a_redis(setting) || has_port(&[6379, 26379]);
         let is_address = setting.words.last().is_some_and(|last| is_among(last, &HOSTS) || products::is_any_server(last));
         if !is_redis && !is_address || address.hosts.iter().any(|(host, _)| is_no_host(host)) {
             return None;
         }
+        Some(Self::completed(setting, address, is_redis, settings))
+    }
+
+    /// Adds what the settings beside this one say about the address.
+    fn completed(setting: &'s Setting, mut address: Address, is_redis: bool, settings: &'s [Setting]) -> Self {
         let suffix = setting.words.iter().rev().take_while(|word| is_among(word, &HOSTS) || is_among(word, &STRINGS)).count();
         let stem = &setting.words[..setting.words.len() - suffix];
         let general: Vec<String> = stem.iter().filter(|word| !is_among(word, &ROLES)).cloned().collect();
@@ -154,6 +177,6 @@ impl<'s> Configured<'s> {
         // The first one counts, because variables override files.
         let for_all = settings.iter().find(|other| other.words.len() == 2 && other.has_word(&SWITCHES) && other.has_product_name());
         let switched_off_by = for_all.into_iter().chain(beside(own, &SWITCHES)).find(|switch| switches_off(switch));
-        Some(Self { setting, stem, address, is_redis, user, password, sentinel_password, sources, switched_off_by })
+        Self { setting, stem, address, is_redis, user, password, sentinel_password, sources, switched_off_by }
     }
 }

@@ -1,12 +1,13 @@
-//! Who uses Redis: containers whose environment, files or words name one of its Services.
+//! Finds the addresses that a container is given in its variables, arguments and files. A client has one of a Service of Redis.
 
 mod address;
 pub(in crate::manifest) mod configured;
 pub(in crate::manifest) mod settings;
 
 use super::{ServicePort, environment::Variable, mounted::File};
-use crate::manifest::{Container, ObjectKey, Place};
-use std::{collections::HashMap, str::FromStr};
+use crate::manifest::{Container, ObjectKey, Place, json::list};
+use serde_json::Value;
+use std::collections::{HashMap, HashSet};
 
 /// One way in which a container names a Service of Redis.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,27 +20,38 @@ pub struct Address {
     pub port: Option<u16>,
     /// The database's number, where it is written in the URL or beside it (`REDIS_DB`).
     pub database: Option<u32>,
-    /// The variable that holds it; empty where a file or the command line does.
+    /// The variable, flag or key that holds it; empty where it has no name, as in a script.
     pub variable: String,
     /// Where it is written.
     pub place: Place,
 }
 
-/// Services by namespace and name, each with its rank.
-pub(super) struct Services(HashMap<String, HashMap<String, (usize, ServicePort)>>);
+/// The Services of Redis and Sentinel.
+#[derive(Default)]
+pub(super) struct Services {
+    /// By namespace and name, each with its rank.
+    ranked: HashMap<String, HashMap<String, (usize, ServicePort)>>,
+    names: HashSet<String>,
+}
 
 impl Services {
     pub(super) fn of(services: impl Iterator<Item = ServicePort>) -> Self {
-        let mut found: HashMap<_, HashMap<_, _>> = HashMap::new();
+        let mut all = Self::default();
         for (rank, service) in services.enumerate() {
-            found.entry(service.key.namespace.clone()).or_default().entry(service.key.name.clone()).or_insert((rank, service));
+            all.names.insert(service.key.name.clone());
+            all.ranked.entry(service.key.namespace.clone()).or_default().entry(service.key.name.clone()).or_insert((rank, service));
         }
-        Self(found)
+        all
+    }
+
+    fn are_named_in(&self, text: &str) -> bool {
+        let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
+        words.any(|word| self.names.contains(word.trim_start_matches('-')))
     }
 
     /// The first one that a name [`leads_to`].
     fn find(&self, host: &str, from: &str) -> Option<&ServicePort> {
-        let namespaces = host.split('.').skip(1).take(2).chain([from]).filter_map(|namespace| self.0.get(namespace));
+        let namespaces = host.split('.').skip(1).take(2).chain([from]).filter_map(|namespace| self.ranked.get(namespace));
         let named = namespaces.flat_map(|services| host.split('.').take(2).filter_map(|name| services.get(name)));
         named.filter(|(_, service)| leads_to(host, service, from)).min_by_key(|(rank, _)| rank).map(|(_, service)| service)
     }
@@ -47,86 +59,48 @@ impl Services {
 
 /// All ways in which a container names one of these Services.
 pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], files: &[File], services: &Services) -> Vec<Address> {
-    let owner = container.workload.object;
+    // Most containers name none, and reading their settings would take most of the time.
+    if !texts(container, environment, files).any(|text| services.are_named_in(text)) {
+        return Vec::new();
+    }
+    let namespace = container.workload.object.namespace();
+    let settings = settings::read(container, environment, files);
+    let lines: Vec<_> = files.iter().filter(|file| services.are_named_in(&file.content)).flat_map(settings::lines).collect();
     let mut found: Vec<Address> = Vec::new();
-    let mut scan = |text: &str, variable: &str, place: &Place| {
-        for named in named(text, !variable.is_empty() && is_host_variable(variable)) {
-            let Some(service) = services.find(&named.host, owner.namespace()) else { continue };
-            let address = Address {
-                service: service.key.clone(),
-                host: named.host,
-                port: named.port.or_else(|| beside(environment, variable, &["PORT"])),
-                database: named.database.or_else(|| beside(environment, variable, &["DB", "DATABASE", "DB_INDEX", "DB_NUMBER"])),
-                variable: variable.to_owned(),
-                place: place.clone(),
-            };
-            if !found.iter().any(|other| {
-                (&other.service, &other.host, &other.variable, other.port)
-                    == (&address.service, &address.host, &address.variable, address.port)
-            }) {
-                found.push(address);
+    for setting in settings.iter().chain(&lines).filter(|one| one.value.as_deref().is_some_and(|value| services.are_named_in(value))) {
+        for written in configured::mentioned(setting, &settings, |host| services.find(host, namespace).is_some()) {
+            for (host, port) in written.hosts {
+                let Some(service) = services.find(&host, namespace) else { continue };
+                let address = Address {
+                    service: service.key.clone(),
+                    host,
+                    port,
+                    database: written.database,
+                    variable: setting.name.clone(),
+                    place: setting.place.clone(),
+                };
+                if !found.iter().any(|earlier| address.repeats(earlier)) {
+                    found.push(address);
+                }
             }
         }
-    };
-    for variable in environment {
-        scan(variable.value.as_deref().unwrap_or_default(), &variable.name, &variable.place);
-    }
-    for (at, word) in ["command", "args"].into_iter().flat_map(|field| container.items(field)) {
-        scan(word.as_str().unwrap_or_default(), "", &owner.place_of(&at));
-    }
-    for file in files {
-        for (text, number) in file.content.lines().zip(1..) {
-            scan(text, "", &Place { line: file.place.line + number, ..file.place.clone() });
-        }
     }
     found
 }
 
-/// The number in a variable beside another one, such as `REDIS_PORT` beside `REDIS_HOST`; files and words have none beside them.
-fn beside<T: FromStr>(environment: &[Variable], variable: &str, words: &[&str]) -> Option<T> {
-    if variable.is_empty() {
-        return None;
+fn texts<'a>(container: &Container<'a>, environment: &'a [Variable], files: &'a [File]) -> impl Iterator<Item = &'a str> {
+    let variables = environment.iter().filter_map(|variable| variable.value.as_deref());
+    let arguments = list(container.json, "/command").iter().chain(list(container.json, "/args")).filter_map(Value::as_str);
+    variables.chain(arguments).chain(files.iter().map(|file| file.content.as_str()))
+}
+
+impl Address {
+    /// A script or a line of a file may repeat what a named setting has.
+    fn repeats(&self, earlier: &Self) -> bool {
+        let has_same_name = self.variable.is_empty() || self.variable == earlier.variable;
+        let has_same_port = self.port.is_none() || self.port == earlier.port;
+        self.host == earlier.host && has_same_name && has_same_port
     }
-    let prefix = &variable[..variable.rfind('_').map_or(0, |at| at + 1)];
-    let is_meant = |other: &&Variable| other.name.strip_prefix(prefix).is_some_and(|end| words.contains(&end));
-    environment.iter().find(is_meant)?.value.as_ref()?.trim().parse().ok()
-}
-
-/// `REDIS_HOST` holds a bare name, `CACHE_DRIVER` does not.
-fn is_host_variable(name: &str) -> bool {
-    let name = name.to_uppercase();
-    ["HOST", "ADDR", "URL", "URI", "SERVER", "ENDPOINT", "NODE", "DSN", "CONNECTION", "SENTINEL", "SERVICE", "MASTER"]
-        .iter()
-        .any(|word| name.contains(word))
-        || name == "REDIS"
-}
-
-struct Named {
-    host: String,
-    port: Option<u16>,
-    database: Option<u32>,
-}
-
-/// Every host that a text names: with a scheme, with a port, with dots, or, where `bare` words are hosts, alone.
-fn named(text: &str, bare: bool) -> Vec<Named> {
-    let mut found = Vec::new();
-    for word in text.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';' | '"' | '\'' | '=' | '(' | ')' | '[' | ']' | '{' | '}')) {
-        if !bare && !word.contains('.') && !word.contains(':') {
-            continue;
-        }
-        let has_scheme = word.contains("://");
-        let rest = word.split_once("://").map_or(word, |(_, rest)| rest);
-        let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);
-        let (authority, path) = rest.split_once(['/', '?']).unwrap_or((rest, ""));
-        let (host, port) = authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port)));
-        let is_name = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
-        let port_number = port.and_then(|port| port.parse().ok());
-        // `name: redis` in YAML ends with a colon but has no port.
-        if is_name && (has_scheme || port_number.is_some() || (host.contains('.') && port.is_none()) || (bare && port.is_none())) {
-            found.push(Named { host: host.to_owned(), port: port_number, database: path.parse().ok() });
-        }
-    }
-    found
 }
 
 /// Whether a name leads to a Service, from a namespace: `redis`, `redis.ns`, `redis.ns.svc.cluster.local`, `redis-0.redis.ns.svc`.
@@ -147,6 +121,7 @@ pub(super) fn leads_to(host: &str, service: &ServicePort, from: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::{ManifestSet, Roles};
     use rstest::rstest;
 
     #[rstest]
@@ -166,16 +141,23 @@ mod tests {
     }
 
     #[rstest]
-    #[case("redis://:pw@redis:6379/2", false, vec![("redis", Some(6379), Some(2))])]
-    #[case("redis-0.h:6379,redis-1.h:6379,abortConnect=false", false, vec![("redis-0.h", Some(6379), None), ("redis-1.h", Some(6379), None)])]
-    #[case("redis", true, vec![("redis", None, None)])]
-    #[case("redis", false, vec![])]
-    #[case("tcp://redis:$PORT", false, vec![("redis", None, None)])]
-    #[case("redis-cli -h redis.a.svc ping", false, vec![("redis.a.svc", None, None)])]
-    #[case("name: redis", false, vec![])]
-    fn hosts_are_found_in_texts(#[case] text: &str, #[case] bare: bool, #[case] hosts: Vec<(&str, Option<u16>, Option<u32>)>) {
-        let found = named(text, bare);
-        let seen: Vec<_> = found.iter().map(|named| (named.host.as_str(), named.port, named.database)).collect();
-        assert_eq!(seen, hosts);
+    #[case::variable("env: [{name: REDIS_HOST, value: redis}, {name: REDIS_PORT_NUMBER, value: '7'}]", &["REDIS_HOST 7"])]
+    #[case::loose_name("env: [{name: REDIS_SERVICE, value: redis}, {name: REDIS_PORT, value: '7'}]", &["REDIS_SERVICE 7"])]
+    #[case::no_host("env: [{name: CACHE_DRIVER, value: redis}]", &[])]
+    #[case::unknown_port("env: [{name: QUEUE, value: 'redis://redis:$(PORT)'}]", &["QUEUE 0"])]
+    #[case::flag("args: [--redis-host, redis, --redis-port, '7']", &["--redis-host 7"])]
+    #[case::script("args: ['wait-for redis:7 && run']", &[" 7"])]
+    #[case::variable_in_a_script("args: ['wait-for $READ_URL'], env: [{name: READ_URL, value: 'redis:7'}]", &["READ_URL 7"])]
+    fn a_client_is_found_by_its_settings(#[case] fields: &str, #[case] expected: &[&str]) {
+        let yaml = "
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: [{name: c, image: redis}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, image: web, FIELDS}]}}";
+        let roles = Roles::of(&ManifestSet::parse(&yaml.replace("FIELDS", fields), "a.yaml").expect("manifests"));
+        let addresses = roles.clients.iter().flat_map(|client| &client.addresses);
+        let found: Vec<_> = addresses.map(|address| format!("{} {}", address.variable, address.port.unwrap_or(0))).collect();
+        assert_eq!(found, expected);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     base::products,
-    manifest::{Container, Index, ObjectKey, Place, Source, redis::job_libraries::DEPENDENCY_FILES, words},
+    manifest::{Container, Index, ObjectKey, Place, Source, redis::{job_libraries::DEPENDENCY_FILES, roles::{environment::Variable, mounted::File}}, words},
 };
 use std::collections::HashMap;
 
@@ -62,10 +62,21 @@ pub(in crate::manifest) fn is_placeholder(text: &str) -> bool {
 
 /// Variables come first, because they override files.
 pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
-    let environment = set.environment(container);
+    read(container, &set.environment(container), &set.mounted_files(container))
+}
+
+/// The lines of a file of any format, as settings without a name.
+pub(super) fn lines(file: &File) -> impl Iterator<Item = Setting> {
+    file.content.lines().zip(1..).map(|(text, number)| Setting {
+        is_in_file: true,
+        ..Setting::new("", Some(text.to_owned()), Place { line: file.place.line + number, ..file.place.clone() })
+    })
+}
+
+pub(super) fn read(container: &Container<'_>, environment: &[Variable], files: &[File]) -> Vec<Setting> {
     let known: HashMap<&str, Option<&str>> = environment.iter().map(|one| (one.name.as_str(), one.value.as_deref())).collect();
     let mut settings = Vec::new();
-    for variable in &environment {
+    for variable in environment {
         // Kubernetes has filled in `$(NAME)` where it can.
         let value = variable.value.as_deref().map(|value| if value.contains("$(") { value.to_owned() } else { expanded(value, &known) });
         // The rest of a URL still shows which Redis is used, and for what.
@@ -91,15 +102,15 @@ pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec
         };
         settings.push(Setting::new(name.strip_prefix("-D").unwrap_or(name), value.or_else(|| Some("true".into())), place));
     }
-    let in_files = of_files(set, container, &settings, &known);
+    let in_files = of_files(files, container, &settings, &known);
     settings.extend(in_files);
     settings
 }
 
 /// A mount does not show that a file is read. A variable or an argument that names the file does.
-fn of_files(set: &Index<'_>, container: &Container<'_>, given: &[Setting], known: &HashMap<&str, Option<&str>>) -> Vec<Setting> {
+fn of_files(files: &[File], container: &Container<'_>, given: &[Setting], known: &HashMap<&str, Option<&str>>) -> Vec<Setting> {
     let (mut settings, values) = (Vec::new(), || given.iter().filter_map(|setting| setting.value.as_deref()));
-    for file in set.mounted_files(container) {
+    for file in files {
         let name = file.path.rsplit('/').next().unwrap_or_default();
         let is_named =
             name.contains('.') && values().any(|value| value.rsplit('/').next() == Some(name)) || values().any(|value| value == file.path);
