@@ -2,12 +2,12 @@
 
 use super::{
     roles::{Monitor, Redis, Roles, Sentinel},
-    stand_in::nearly::is_nearly,
+    stand_in::{makers::Maker, nearly::is_nearly, references::Reference},
 };
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Index, Object, ObjectKey, Place, Workload, is_built_in,
+        Index, Object, ObjectKey, Workload, is_built_in,
         object::{
             index::leads_to,
             json::{every_text, list, map, text},
@@ -16,7 +16,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::OnceLock,
 };
 
@@ -27,18 +27,10 @@ pub(crate) enum LooseEnd<'s> {
     /// Redis reads no config file, and no pod has this ConfigMap, which holds one.
     SpareConfig { holder: &'s Object, key: &'s str },
     /// Its pod needs an object that no file has, or a key that the object lacks. `similar` is a name that a file has.
-    Missing { reference: Reference<'s>, place: Place, similar: Option<&'s str> },
+    Missing { reference: Reference, similar: Option<&'s str> },
     /// No Service leads to it, and its pod has no client. `meant` selects it at another port, or has its port and selects no pod.
     /// `is_needed` is false if the set has other programs, and none of them has a variable about Redis.
     NoService { meant: Option<&'s Object>, is_needed: bool },
-}
-
-/// An object that a pod cannot do without.
-pub(crate) struct Reference<'s> {
-    pub(crate) kind: &'static str,
-    pub(crate) name: &'s str,
-    pub(crate) key: Option<&'s str>,
-    pointer: String,
 }
 
 /// The loose ends of a set. What needs the whole set is read once, and only if a Redis asks for it.
@@ -48,7 +40,8 @@ pub(crate) struct Ends<'s> {
     /// By the first Redis of their namespace that reads no config file.
     spare_configs: OnceLock<HashMap<&'s ObjectKey, Vec<(&'s Object, &'s str)>>>,
     /// The namespaces and names of the objects that pods refer to.
-    used: OnceLock<HashSet<(&'s str, &'s str)>>,
+    used: OnceLock<HashSet<(String, String)>>,
+    makers: OnceLock<BTreeMap<ObjectKey, Maker>>,
     /// By namespace, a claim that is named for Redis and that no pod refers to.
     idle_claims: OnceLock<HashMap<&'s str, &'s str>>,
     /// By namespace, a Service with the port of Redis that selects no pod.
@@ -62,17 +55,15 @@ pub(crate) struct Ends<'s> {
 impl<'s> Ends<'s> {
     pub(crate) fn of(set: &'s Index<'s>, roles: &'s Roles) -> Self {
         let (spare_configs, used, idle_claims, idle_services, has_client, of_custom_resources) = Default::default();
-        Self { set, roles, spare_configs, used, idle_claims, idle_services, has_client, of_custom_resources }
+        Self { set, roles, makers: OnceLock::new(), spare_configs, used, idle_claims, idle_services, has_client, of_custom_resources }
     }
 
     /// Compose has none: each of its services has a name, and it refuses a reference to nothing.
     pub(crate) fn loose(&self, redis: &Redis) -> Vec<LooseEnd<'s>> {
         let object = self.set.get(&redis.server.id.workload).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
-        let missing = references(&workload).into_iter().filter_map(|reference| self.missing(workload.object, reference));
-        let mut seen = HashSet::new();
-        let is_new = |end: &LooseEnd<'s>| matches!(end, LooseEnd::Missing { reference, .. } if seen.insert((reference.kind, reference.name, reference.key)));
-        let mut ends: Vec<LooseEnd<'s>> = missing.filter(is_new).chain(self.no_service(redis, &workload)).collect();
+        let mut ends = self.missing(&workload);
+        ends.extend(self.no_service(redis, &workload));
         if reads_no_file(redis) {
             let spare = self.spare_configs.get_or_init(|| self.find_spare_configs()).get(&redis.server.id.workload);
             ends.extend(spare.into_iter().flatten().map(|&(holder, key)| LooseEnd::SpareConfig { holder, key }));
@@ -89,31 +80,56 @@ impl<'s> Ends<'s> {
         self.of_custom_resources.get_or_init(read).contains(name)
     }
 
+    fn references(&self, workload: &Workload<'_>) -> Vec<Reference> {
+        let all = [Reference::all_of(self.set, workload), Reference::by_sub_path(workload), Reference::claims(workload)];
+        all.into_iter().flatten().filter(|reference| !reference.to.name.is_empty()).collect()
+    }
+
+    fn missing(&self, workload: &Workload<'s>) -> Vec<LooseEnd<'s>> {
+        let mut seen = HashSet::new();
+        let mut ends = Vec::new();
+        for reference in self.references(workload) {
+            match reference.is_met(self.set, self.makers.get_or_init(|| Maker::all_of(self.set.all))) {
+                Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => ends.extend(self.missing_key(reference)),
+                None if seen.insert((reference.to.clone(), None)) => ends.extend(self.missing_object(workload.object, reference)),
+                _ => {}
+            }
+        }
+        ends
+    }
+
+    fn missing_key(&self, reference: Reference) -> Option<LooseEnd<'s>> {
+        let object = self.set.get(&reference.to)?;
+        let wanted = reference.entry.as_deref()?;
+        let keys: Vec<_> = ["/data", "/stringData", "/binaryData"].into_iter().flat_map(|field| map(&object.json, field).keys()).collect();
+        // A controller fills in an empty Secret, or one with its annotation.
+        let is_annotated = object.kind() == "Secret" && !map(&object.json, "/metadata/annotations").is_empty();
+        if keys.is_empty() || is_annotated {
+            return None;
+        }
+        let similar = keys.into_iter().map(String::as_str).find(|known| is_nearly(known, wanted));
+        Some(LooseEnd::Missing { reference, similar })
+    }
+
     /// Many objects are made outside the files on purpose, Secrets above all. One counts only if something shows that it belongs here.
-    fn missing(&self, owner: &'s Object, mut reference: Reference<'s>) -> Option<LooseEnd<'s>> {
-        let Reference { kind, name, key, .. } = reference;
-        let similar = if let Some(object) = self.set.named(kind, owner.namespace(), name) {
-            let keys = || ["/data", "/stringData", "/binaryData"].into_iter().flat_map(|field| map(&object.json, field).keys());
-            let key = key.filter(|key| keys().all(|known| known != key))?;
-            // A controller fills in an empty Secret, or one with its annotation.
-            let is_complete = keys().next().is_some() && (kind != "Secret" || map(&object.json, "/metadata/annotations").is_empty());
-            is_complete.then(|| keys().map(String::as_str).find(|known| is_nearly(known, key)))?
-        } else {
-            reference.key = None;
-            let others = self.set.of_kind(kind, owner.namespace()).iter().map(|object| object.name());
-            let similar = others.filter(|other| other.len().abs_diff(name.len()) <= 1).find(|other| is_nearly(other, name));
-            let idle = || self.idle_claims.get_or_init(|| self.find_idle_claims()).get(owner.namespace()).copied();
-            let similar = similar.or_else(|| (kind == CLAIM).then(idle)?);
-            let is_of_chart = || owner.place.file.iter().any(|part| part == "templates");
-            let is_own = match kind {
-                "ConfigMap" => name.starts_with(owner.name()) || mentions_redis(name),
-                CLAIM => name.starts_with(owner.name()) && is_of_chart(),
-                _ => false,
-            };
-            let is_made_elsewhere = || self.is_in_custom_resource(name) || self.set.all.lacks_by_stand_in(name);
-            ((is_own || similar.is_some()) && !is_made_elsewhere()).then_some(similar)?
+    fn missing_object(&self, owner: &'s Object, reference: Reference) -> Option<LooseEnd<'s>> {
+        let name = reference.to.name.as_str();
+        let kind = ["Secret", "ConfigMap", CLAIM].into_iter().find(|kind| *kind == reference.to.kind)?;
+        let others = self.set.of_kind(kind, owner.namespace()).iter().map(|object| object.name());
+        let mut similar = others.filter(|other| other.len().abs_diff(name.len()) <= 1).find(|other| is_nearly(other, name));
+        if similar.is_none() && kind == CLAIM {
+            similar = self.idle_claims.get_or_init(|| self.find_idle_claims()).get(owner.namespace()).copied();
+        }
+        let is_own = match kind {
+            "ConfigMap" => name.starts_with(owner.name()) || mentions_redis(name),
+            CLAIM => name.starts_with(owner.name()) && owner.place.file.iter().any(|part| part == "templates"),
+            _ => false,
         };
-        Some(LooseEnd::Missing { place: owner.place_of(&reference.pointer), reference, similar })
+        let belongs_here = is_own || similar.is_some();
+        if !belongs_here || self.is_in_custom_resource(name) || self.set.all.lacks_by_stand_in(name) {
+            return None;
+        }
+        Some(LooseEnd::Missing { reference: Reference { entry: None, ..reference }, similar })
     }
 
     /// Replicas and the nodes of a cluster are found through their peers.
@@ -166,13 +182,19 @@ impl<'s> Ends<'s> {
     }
 
     fn is_used(&self, object: &'s Object) -> bool {
-        let named = |workload: Workload<'s>| {
+        let used = self.used.get_or_init(|| self.find_used());
+        used.contains(&(object.namespace().to_owned(), object.name().to_owned())) || self.is_in_custom_resource(object.name())
+    }
+
+    fn find_used(&self) -> HashSet<(String, String)> {
+        let mut used = HashSet::new();
+        for workload in self.set.all.workloads() {
+            let required = self.references(&workload).into_iter().map(|reference| reference.to.name);
             let volumes = list(&workload.object.json, &format!("{}/volumes", workload.pod_spec()));
-            let optional = volumes.iter().map(|volume| text(volume, "/configMap/name"));
-            references(&workload).into_iter().map(|one| one.name).chain(optional).map(move |name| (workload.object.namespace(), name))
-        };
-        let used = self.used.get_or_init(|| self.set.all.workloads().flat_map(named).collect());
-        used.contains(&(object.namespace(), object.name())) || self.is_in_custom_resource(object.name())
+            let optional = volumes.iter().map(|volume| text(volume, "/configMap/name").to_owned());
+            used.extend(required.chain(optional).map(|name| (workload.object.namespace().to_owned(), name)));
+        }
+        used
     }
 
     /// One that ends with a number may be that of a claim template.
@@ -201,57 +223,6 @@ fn reads_no_file(Redis { server, hidden_start, .. }: &Redis) -> bool {
     server.config.files.is_empty() && !server.config.has_unknown_lines() && hidden_start.is_none() && server.replicas != Some(0)
 }
 
-/// What the containers of a workload take from other objects, unless it is optional.
-fn references<'s>(workload: &Workload<'s>) -> Vec<Reference<'s>> {
-    let mut found = Vec::new();
-    let mut add = |kind: &'static str, source: &'s Value, field: &str, key: Option<&'s str>, at: &dyn Fn() -> String| {
-        let name = source[field].as_str().filter(|name| !name.is_empty() && source["optional"] != true);
-        found.extend(name.map(|name| Reference { kind, name, key, pointer: at() }));
-    };
-    for container in workload.containers() {
-        for (at, variable) in container.items("env") {
-            for (kind, field) in [("Secret", "secretKeyRef"), ("ConfigMap", "configMapKeyRef")] {
-                let source = &variable["valueFrom"][field];
-                add(kind, source, "name", source["key"].as_str(), &|| format!("{at}/valueFrom/{field}"));
-            }
-        }
-        for (at, from) in container.items("envFrom") {
-            for (kind, field) in [("Secret", "secretRef"), ("ConfigMap", "configMapRef")] {
-                add(kind, &from[field], "name", None, &|| format!("{at}/{field}/name"));
-            }
-        }
-    }
-    for (at, volume) in workload.object.items_at(&format!("{}/volumes", workload.pod_spec())) {
-        // A claim template replaces a volume of its name.
-        if workload.claim_template(text(volume, "/name")).is_some() {
-            continue;
-        }
-        add(CLAIM, &volume["persistentVolumeClaim"], "claimName", None, &|| format!("{at}/persistentVolumeClaim/claimName"));
-        let projected = list(volume, "/projected/sources").iter().enumerate();
-        let projected = projected.map(|(index, source)| (format!("{at}/projected/sources/{index}"), source));
-        for (at, holder) in [(at.clone(), volume)].into_iter().chain(projected) {
-            for (kind, field, name) in
-                [("Secret", "secret", "secretName"), ("Secret", "secret", "name"), ("ConfigMap", "configMap", "name")]
-            {
-                let source = &holder[field];
-                if source[name].is_null() {
-                    continue;
-                }
-                let mut keys: Vec<&'s str> = list(source, "/items").iter().map(|item| text(item, "/key")).collect();
-                if keys.is_empty() && volume["projected"].is_null() {
-                    let mounts = workload.containers().flat_map(|container| list(container.json, "/volumeMounts"));
-                    keys.extend(mounts.filter(|mount| mount["name"] == volume["name"]).filter_map(|mount| mount["subPath"].as_str()));
-                    keys.retain(|key| !key.is_empty() && !key.contains('/'));
-                }
-                for key in [None].into_iter().chain(keys.into_iter().map(Some)) {
-                    add(kind, source, name, key, &|| format!("{at}/{field}/{name}"));
-                }
-            }
-        }
-    }
-    found
-}
-
 impl<'s> Workload<'s> {
     /// The volumes and claim templates that no container mounts, each with its name and pointer.
     pub(crate) fn unmounted(&self) -> Vec<(&'s str, String, &'s Value)> {
@@ -277,5 +248,39 @@ impl Sentinel {
         let has_aliases = workload.object.at(&format!("{}/hostAliases", workload.pod_spec())).is_some();
         let is_plain = self.server.id.image.is_official() && !self.server.config.has_unknown_lines() && !has_aliases;
         self.monitors.first().filter(|_| is_plain && self.monitors.iter().all(is_stray))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::ManifestSet;
+
+    const SET: &str = "
+{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {user: shop}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: redis},
+ spec: {containers: [{name: c, image: redis, env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}]}]}}
+";
+
+    #[rstest::rstest]
+    #[case::no_operator(&[], true)]
+    #[case::merged(&["data: [{secretKey: password}]"], false)]
+    #[case::unknown_keys(&["dataFrom: [{extract: {key: a}}]"], false)]
+    #[case::another_key(&["data: [{secretKey: token}]"], true)]
+    #[case::first_of_two(&["data: [{secretKey: password}]", "data: [{secretKey: token}]"], false)]
+    fn a_key_that_an_external_secret_merges_is_not_missing(#[case] sources: &[&str], #[case] is_missing: bool) {
+        let mut yaml = SET.to_owned();
+        for (number, source) in sources.iter().enumerate() {
+            yaml += &format!(
+                "---\napiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {{name: e{number}}}\n\
+                 spec: {{target: {{name: login, creationPolicy: Merge}}, {source}}}\n"
+            );
+        }
+        let set = ManifestSet::parse(&yaml, "a.yaml").expect("manifests");
+        let index = Index::of(&set);
+        let roles = Roles::of(&set);
+        let ends = Ends::of(&index, &roles).loose(&roles.redis[0]);
+        assert_eq!(ends.iter().any(|end| matches!(end, LooseEnd::Missing { .. })), is_missing);
     }
 }

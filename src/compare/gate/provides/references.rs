@@ -36,10 +36,8 @@ impl<'v> Supply<'v> {
     }
 
     /// `None` if no file has the object.
-    fn meets(&self, Reference { to, entry, .. }: &Reference) -> Option<bool> {
-        let entry = entry.as_deref();
-        let written = self.view.index.get(to).map(|object| entry.is_none_or(|entry| object.has_entry(entry)));
-        written.max(self.makers.get(to).map(|maker| entry.is_none_or(|entry| maker.may_make(entry))))
+    fn meets(&self, reference: &Reference) -> Option<bool> {
+        reference.is_met(&self.view.index, &self.makers)
     }
 }
 

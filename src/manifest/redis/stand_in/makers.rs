@@ -13,8 +13,10 @@ pub(crate) struct Maker {
     pub(crate) index: usize,
     /// The entries that it lists.
     pub(super) entries: Vec<String>,
-    /// It lists all of them: another one is a mistake of the team's.
-    is_complete: bool,
+    /// It writes no other entries.
+    lists_all: bool,
+    /// It writes into a Secret that something else creates.
+    only_adds: bool,
     /// The Secret stays when this object is deleted.
     pub(crate) leaves_it: bool,
 }
@@ -36,17 +38,27 @@ const NAMES: &[(&str, &str)] = &[
 impl Maker {
     /// What the operators of a set would make, by its key.
     pub(crate) fn all_of(set: &ManifestSet) -> BTreeMap<ObjectKey, Self> {
-        let mut found = BTreeMap::new();
+        let mut found: BTreeMap<ObjectKey, Self> = BTreeMap::new();
         for (index, object) in set.objects.iter().enumerate() {
             let Some((_, pointer)) = NAMES.iter().find(|(kind, _)| *kind == object.kind()) else { continue };
             let name = object.str_at(pointer).filter(|name| !name.is_empty()).unwrap_or_else(|| object.name());
             let policy = text(&object.json, "/spec/target/creationPolicy");
-            let may_have_more = ["/spec/dataFrom", "/spec/target/template/templateFrom"].iter().any(|field| has(&object.json, field))
-                || matches!(policy, "Merge" | "None");
-            let leaves_it = object.kind() == "Certificate" || matches!(policy, "Merge" | "None" | "Orphan");
-            let is_complete =
-                object.kind() == "SealedSecret" || object.kind() == "ExternalSecret" && !may_have_more && has(&object.json, "/spec/data");
-            found.insert(key("Secret", object.namespace(), name), Self { index, entries: entries(object), is_complete, leaves_it });
+            let may_have_more = ["/spec/dataFrom", "/spec/target/template/templateFrom"].iter().any(|field| has(&object.json, field));
+            let only_adds = matches!(policy, "Merge" | "None");
+            let leaves_it = object.kind() == "Certificate" || only_adds || policy == "Orphan";
+            let lists_all = match object.kind() {
+                "SealedSecret" => true,
+                "ExternalSecret" => !may_have_more && has(&object.json, "/spec/data"),
+                _ => false,
+            };
+            let secret = key("Secret", object.namespace(), name);
+            let mut maker = Self { index, entries: entries(object), lists_all, only_adds, leaves_it };
+            // Several may write into one Secret.
+            if let Some(earlier) = found.remove(&secret) {
+                maker.entries.extend(earlier.entries);
+                maker.lists_all &= earlier.lists_all;
+            }
+            found.insert(secret, maker);
         }
         found
     }
@@ -56,8 +68,13 @@ impl Maker {
         NAMES.iter().any(|(known, _)| *known == kind)
     }
 
+    /// Whether the Secret may have this entry, if no file has the Secret.
     pub(crate) fn may_make(&self, entry: &str) -> bool {
-        !self.is_complete || self.entries.iter().any(|own| own == entry)
+        self.only_adds || self.may_write(entry)
+    }
+
+    pub(super) fn may_write(&self, entry: &str) -> bool {
+        !self.lists_all || self.entries.iter().any(|own| own == entry)
     }
 }
 

@@ -1,6 +1,6 @@
-//! What the containers of a workload take from Secrets and ConfigMaps.
+//! What the containers of a workload take from other objects, and whether the files supply it.
 
-use super::{key, words};
+use super::{key, makers::Maker, words};
 use crate::{
     base::redact::names::{ANY, mentions},
     manifest::{
@@ -9,8 +9,10 @@ use crate::{
     },
 };
 use serde_json::Value;
+use std::collections::BTreeMap;
 
-/// Something that a container takes from a Secret or ConfigMap and cannot do without.
+/// Something that a container takes from another object and cannot do without.
+#[derive(Clone)]
 pub(crate) struct Reference {
     pub(crate) to: ObjectKey,
     /// The entry; `None` where it takes whatever there is.
@@ -21,35 +23,95 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
-    /// All references of a workload. Which entries a source must have that is taken as a whole is found out only where it is in no file.
-    pub(crate) fn all_of(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Reference> {
+    /// Those to Secrets and ConfigMaps. If a container takes the whole of one that is in no file, its entries are guessed.
+    pub(crate) fn all_of(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Self> {
         let mut found = Vec::new();
         for container in workload.containers() {
             variables(set, &container, &mut found);
         }
-        let object = workload.object;
-        for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
-            let projected = object.items_at(&format!("{at}/projected/sources"));
-            for (at, source) in std::iter::once((at, volume)).chain(projected) {
-                for (kind, field, name) in
-                    [("Secret", "secret", "secretName"), ("Secret", "secret", "name"), ("ConfigMap", "configMap", "name")]
-                {
-                    let Some(name) = source[field][name].as_str().filter(|_| source[field]["optional"] != true) else { continue };
-                    let (to, place) = (key(kind, object.namespace(), name), object.place_of(&format!("{at}/{field}")));
-                    let put = |entry: Option<String>| Reference { to: to.clone(), entry, variable: String::new(), place: place.clone() };
-                    let items = list(&source[field], "/items");
-                    found.extend(items.iter().map(|item| put(item["key"].as_str().map(ToOwned::to_owned))));
-                    if items.is_empty() {
-                        found.push(put(None));
-                        if set.get(&to).is_none() {
-                            found.extend(files(set, workload, text(volume, "/name")).into_iter().map(|entry| put(Some(entry))));
-                        }
-                    }
+        for Mounted { whole, volume, items } in mounted(workload) {
+            found.extend(items.iter().map(|item| whole.with_entry(text(item, "/key"))));
+            if items.is_empty() {
+                found.push(whole.clone());
+                if set.get(&whole.to).is_none() {
+                    found.extend(files(set, workload, text(volume, "/name")).iter().map(|entry| whole.with_entry(entry)));
                 }
             }
         }
         found
     }
+
+    /// The entries that are mounted by `subPath`. The kubelet mounts an empty folder for one that is missing.
+    pub(crate) fn by_sub_path(workload: &Workload<'_>) -> Vec<Self> {
+        let mut found = Vec::new();
+        for Mounted { whole, volume, items } in mounted(workload) {
+            if items.is_empty() && volume["projected"].is_null() {
+                let mounts = workload.containers().flat_map(|container| list(container.json, "/volumeMounts"));
+                let paths = mounts.filter(|mount| mount["name"] == volume["name"]).map(|mount| text(mount, "/subPath"));
+                found.extend(paths.filter(|path| is_entry_name(path)).map(|path| whole.with_entry(path)));
+            }
+        }
+        found
+    }
+
+    pub(crate) fn claims(workload: &Workload<'_>) -> Vec<Self> {
+        let pointers = volumes(workload).map(|(at, _)| format!("{at}/persistentVolumeClaim/claimName"));
+        pointers.filter_map(|pointer| Self::named_at(workload.object, "PersistentVolumeClaim", &pointer)).collect()
+    }
+
+    /// Whether the files supply it, themselves or through an operator. `None` if they say nothing about the object.
+    pub(crate) fn is_met(&self, set: &Index<'_>, makers: &BTreeMap<ObjectKey, Maker>) -> Option<bool> {
+        let entry = self.entry.as_deref();
+        match (set.get(&self.to), makers.get(&self.to)) {
+            (Some(object), Some(maker)) => Some(entry.is_none_or(|entry| object.has_entry(entry) || maker.may_write(entry))),
+            (Some(object), None) => Some(entry.is_none_or(|entry| object.has_entry(entry))),
+            (None, Some(maker)) => Some(entry.is_none_or(|entry| maker.may_make(entry))),
+            (None, None) => None,
+        }
+    }
+
+    fn named_at(owner: &Object, kind: &str, pointer: &str) -> Option<Self> {
+        let to = key(kind, owner.namespace(), owner.str_at(pointer)?);
+        Some(Self { to, entry: None, variable: String::new(), place: owner.place_of(pointer) })
+    }
+
+    fn with_entry(&self, entry: &str) -> Self {
+        Self { entry: Some(entry.to_owned()), ..self.clone() }
+    }
+}
+
+/// A Secret or ConfigMap in a volume.
+struct Mounted<'s> {
+    whole: Reference,
+    volume: &'s Value,
+    items: &'s [Value],
+}
+
+/// With their pointers. A claim template replaces a volume of its name.
+fn volumes<'s>(workload: &Workload<'s>) -> impl Iterator<Item = (String, &'s Value)> {
+    let all = workload.object.items_at(&format!("{}/volumes", workload.pod_spec()));
+    all.filter(|(_, volume)| workload.claim_template(text(volume, "/name")).is_none())
+}
+
+fn mounted<'s>(workload: &Workload<'s>) -> Vec<Mounted<'s>> {
+    const SOURCES: [(&str, &str, &str); 3] =
+        [("Secret", "secret", "secretName"), ("Secret", "secret", "name"), ("ConfigMap", "configMap", "name")];
+    let mut found = Vec::new();
+    for (at, volume) in volumes(workload) {
+        let projected = workload.object.items_at(&format!("{at}/projected/sources"));
+        for (at, holder) in std::iter::once((at, volume)).chain(projected) {
+            for (kind, field, name) in SOURCES {
+                let Some(source) = holder.get(field).filter(|source| source["optional"] != true) else { continue };
+                let whole = Reference::named_at(workload.object, kind, &format!("{at}/{field}/{name}"));
+                found.extend(whole.map(|whole| Mounted { whole, volume, items: list(source, "/items") }));
+            }
+        }
+    }
+    found
+}
+
+fn is_entry_name(path: &str) -> bool {
+    !path.is_empty() && !path.contains('/')
 }
 
 /// `env` and `envFrom`.
@@ -123,8 +185,7 @@ fn files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> 
             }
         }
     }
-    // An entry's name is no path.
-    found.retain(|name| !name.is_empty() && !name.contains('/'));
+    found.retain(|name| is_entry_name(name));
     found
 }
 
