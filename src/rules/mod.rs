@@ -7,6 +7,7 @@ mod claims;
 mod connections;
 mod consequences;
 mod context;
+pub(crate) mod crash;
 mod draft;
 mod explanation;
 mod facts;

@@ -52,7 +52,7 @@ impl<'a> StandIn<'a> {
     }
 
     /// What keeps a container from starting, by the kubelet's error and the end of its log.
-    pub(crate) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<Lack> {
+    pub(super) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<Lack> {
         let lines = || [error].into_iter().chain(log.iter().map(String::as_str));
         let module = || lines().find(|line| Logged::ModuleNotOpened.is_in(line)).map(|line| self.lack("a module", line));
         let command = error.contains("no such file or directory").then(|| self.lack("a program", error));

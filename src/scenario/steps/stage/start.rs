@@ -2,7 +2,7 @@
 
 use crate::{
     base::{wait, wait::Poll},
-    manifest::{ManifestSet, Workload, json::every_text, roles::ContainerId},
+    manifest::{Workload, roles::ContainerId},
     rules,
     scenario::{
         case::{FailedStart, StartKey},
@@ -13,10 +13,9 @@ use crate::{
     },
     survival::{
         fault::key_of,
-        wordings::{Logged, refused_lines},
     },
     targets::{RESTARTS, status::ContainerStatus},
-    verdicts::{Cause, step_and_message},
+    verdicts::step_and_message,
 };
 use serde_json::Value;
 use std::{
@@ -116,7 +115,7 @@ impl Stage {
             places: failure.places().to_vec(),
             findings: failure.findings().to_vec(),
             is_written: failure.findings().iter().any(is_predicted)
-                || failure.cause().is_some_and(|cause| refuses_a_line_of(&written, cause)),
+                || failure.cause().is_some_and(|cause| rules::crash::refuses_a_line_of(&written, cause)),
         };
         subject.starts.record_failure(key, failed);
         Ok(())
@@ -128,7 +127,7 @@ impl Stage {
         for id in roles.redis.iter().map(|redis| &redis.server.id) {
             let Some(workload) = set.get(&id.workload).and_then(Workload::of) else { continue };
             let mut sidecars: Vec<String> = workload.containers().map(|container| container.name().to_owned()).collect();
-            sidecars.retain(|name| self.is_sidecar(workload.object, name));
+            sidecars.retain(|name| rules::crash::is_sidecar(&roles, workload.object, name));
             let pods = self.pods_after_restarts(id, &sidecars).await?;
             for name in &sidecars {
                 let crash = |pod: &Value| Some((key_of(pod).name, ContainerStatus::of(pod, name).obstacle(false, RESTARTS)?));
@@ -158,34 +157,5 @@ impl Stage {
             Ok(if is_waiting && !left.is_zero() { Poll::Pending("a sidecar to restart".into(), left) } else { Poll::Ready(pods) })
         })
         .await
-    }
-}
-
-/// Whether the server refuses a config line that stands in the files as it is. A line that a script made may differ next time.
-fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
-    // A name may resolve a moment later.
-    if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
-        return false;
-    }
-    let Some(refused) = cause.last_words.iter().find_map(|line| refused_lines(line).next()) else { return false };
-    let mut texts = Vec::new();
-    set.objects.iter().for_each(|object| every_text(&object.json, &mut texts));
-    texts.iter().flat_map(|text| text.lines()).any(|line| Some(line.trim()) == refused.strip_suffix('\''))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[rstest::rstest]
-    #[case::as_written(&[">>> 'sentinel monitor m redis-0 6379'", "Unrecognized sentinel configuration statement."], true)]
-    #[case::made_by_a_script(&[">>> 'sentinel monitor m  6379 2'"], false)]
-    #[case::a_name_that_is_not_there_yet(&[">>> 'sentinel monitor m redis-0 6379'", "Can't resolve instance hostname."], false)]
-    #[case::no_config_line(&["Connection refused"], false)]
-    fn only_a_refused_line_of_the_files_is_certain(#[case] log: &[&str], #[case] is_certain: bool) {
-        let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {s.conf: \"port 1\\nsentinel monitor m redis-0 6379\\n\"}}";
-        let set = ManifestSet::parse(map, "c.yaml").expect("manifests");
-        let cause = Cause { last_words: log.iter().map(|line| (*line).to_owned()).collect(), ..Cause::default() };
-        assert_eq!(refuses_a_line_of(&set, &cause), is_certain);
     }
 }

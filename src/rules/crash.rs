@@ -1,0 +1,221 @@
+//! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and findings both report this diagnosis.
+
+use super::{logs::message, stand_ins::StandIn};
+use crate::{
+    manifest::{
+        Index, Maker, ManifestSet, Object, Place, Reference, Roles, Workload,
+        json::{every_text, text},
+        roles::{Config, Server, Setting},
+    },
+    survival::wordings::{Logged, refused_lines},
+    targets::{Applied, Obstacle},
+    verdicts::Cause,
+};
+
+/// How many lines of a log are reported.
+const LOG_LINES: usize = 6;
+
+/// What is known about a pod that does not start.
+pub(crate) struct FailedPod<'a> {
+    pub(crate) workload: &'a Object,
+    pub(crate) roles: &'a Roles,
+    pub(crate) applied: &'a Applied,
+    pub(crate) obstacle: &'a Obstacle,
+    /// The [`end_of`] the log of the container that exits.
+    pub(crate) log: Vec<String>,
+}
+
+pub(crate) enum Diagnosis {
+    /// The kubelet does not create the container.
+    NotCreated { cause: Cause, place: Place },
+    /// Its program exits or cannot run.
+    Exits { cause: Cause, place: Place },
+    /// The stand-in for its image lacks something.
+    StandIn { image: String, reason: String },
+    /// Our own runtime failed.
+    Runtime(String),
+}
+
+impl FailedPod<'_> {
+    pub(crate) fn diagnose(&self) -> Diagnosis {
+        let error = self.obstacle.words.trim_end_matches([':', ' ']);
+        let (subject, server) = self.subject();
+        let cause = Cause { text: format!("{subject} does not start: {error}"), last_words: self.log.clone(), ..Cause::default() };
+        let Some(container) = &self.obstacle.ending else {
+            let place = quoted(error).and_then(|name| place_of_text(self.workload, name));
+            return Diagnosis::NotCreated { cause, place: place.unwrap_or_else(|| self.workload.place.clone()) };
+        };
+        if error.contains(": starting the container: ") {
+            return Diagnosis::Runtime(cause.text);
+        }
+        let (image, place) = image_of(self.workload, container).unwrap_or_else(|| (String::new(), self.workload.place.clone()));
+        if let Some(lack) = StandIn::applied(self.applied, &image).and_then(|stand_in| stand_in.lacks_to_start(error, &self.log)) {
+            return Diagnosis::StandIn { image, reason: lack.at(&place) };
+        }
+        let place = server.and_then(|server| place_of_directive(&server.config, &self.log)).unwrap_or(place);
+        Diagnosis::Exits { cause, place }
+    }
+
+    /// What does not start. An init container keeps the first server of its pod from starting.
+    fn subject(&self) -> (String, Option<&Server>) {
+        let workload = self.workload.key();
+        let container = self.obstacle.ending.as_deref().unwrap_or_default();
+        let redis = self.roles.redis.iter().map(|redis| ("Redis", &redis.server));
+        let sentinels = self.roles.sentinels.iter().map(|sentinel| ("Sentinel", &sentinel.server));
+        let servers = redis.chain(sentinels).filter(|(_, server)| server.id.workload == workload);
+        match servers.min_by_key(|(_, server)| server.id.name != container) {
+            None => (workload.to_string(), None),
+            Some(_) if is_sidecar(self.roles, self.workload, container) => (format!("a sidecar of {workload}"), None),
+            Some((role, server)) => (role.to_owned(), Some(server)),
+        }
+    }
+}
+
+/// Whether a container runs beside Redis or Sentinel, which start without it.
+pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
+    let is_server = roles.servers().any(|server| server.id.workload == workload.key() && server.id.name == name);
+    let mut containers = Workload::of(workload).into_iter().flat_map(|workload| workload.containers());
+    !is_server && containers.any(|container| container.name() == name && !container.init)
+}
+
+/// Why the kubelet's error says nothing about production: it names a key that an operator adds to a Secret of the files.
+pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error: &str) -> Option<String> {
+    let index = Index::of(written);
+    let makers = Maker::all_of(written);
+    for reference in Reference::all_of(&index, &Workload::of(workload)?) {
+        let Some((entry, secret)) = reference.entry.as_deref().zip(index.get(&reference.to)) else { continue };
+        let is_added = !secret.has_entry(entry) && reference.is_met(&index, &makers) == Some(true);
+        if is_added && error.split([' ', '"']).any(|word| word == entry) {
+            return Some(format!("an operator adds the key {entry} to {}; pass the whole Secret with --with FILE", reference.to));
+        }
+    }
+    None
+}
+
+/// The lines that show why a program exited: from the error on, if Redis names one, or else the last ones.
+pub(crate) fn end_of(log: &str) -> Vec<String> {
+    let mut lines: Vec<&str> = log.lines().map(message).filter(|line| !line.is_empty()).collect();
+    // A Go program, such as the exporter, prints its whole help after the wrong flag.
+    if let Some(help @ 1..) = lines.iter().rposition(|line| line.starts_with("Usage of ")) {
+        lines.truncate(help);
+    }
+    let error = lines.iter().rposition(|line| Logged::ConfigError.is_in(line));
+    let error = error.or_else(|| lines.iter().rposition(|line| Logged::UnknownSetting.is_in(line)));
+    let last = lines.len().saturating_sub(LOG_LINES);
+    lines[error.unwrap_or(last)..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
+}
+
+/// Where the line stands that Redis quotes since it does not understand it: `>>> 'save 900 1 # often'`.
+fn place_of_directive(config: &Config, words: &[String]) -> Option<Place> {
+    let line = words.iter().find_map(|line| refused_lines(line).next())?.trim_end_matches('\'');
+    let mut parts = line.split_whitespace().map(|part| part.trim_matches('"'));
+    let (name, values) = (parts.next()?.to_lowercase(), parts.collect::<Vec<_>>());
+    let settings = config.settings(&name);
+    // A comment behind the values may be a part of neither.
+    let alike =
+        |setting: &&Setting| setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count();
+    settings.iter().rev().max_by_key(alike).map(|setting| setting.place.clone())
+}
+
+/// The image of that container as it is written, and its location.
+pub(crate) fn image_of(object: &Object, name: &str) -> Option<(String, Place)> {
+    let container = Workload::of(object)?.containers().find(|container| container.name() == name)?;
+    Some((text(container.json, "/image").to_owned(), object.place_of(&container.pointer)))
+}
+
+/// Where the manifests name it.
+fn place_of_text(object: &Object, text: &str) -> Option<Place> {
+    object.places.keys().find(|pointer| object.str_at(pointer) == Some(text)).map(|pointer| object.place_of(pointer))
+}
+
+/// The first text in double quotes.
+fn quoted(words: &str) -> Option<&str> {
+    let (_, rest) = words.split_once('"')?;
+    rest.split_once('"').map(|(name, _)| name)
+}
+
+/// Whether the server refuses a config line that stands in the files as it is. A line that a script made may differ next time.
+pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
+    // A name may resolve a moment later.
+    if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
+        return false;
+    }
+    let Some(refused) = cause.last_words.iter().find_map(|line| refused_lines(line).next()) else { return false };
+    let mut texts = Vec::new();
+    set.objects.iter().for_each(|object| every_text(&object.json, &mut texts));
+    texts.iter().flat_map(|text| text.lines()).any(|line| Some(line.trim()) == refused.strip_suffix('\''))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SET: &str = "\
+apiVersion: v1
+kind: ConfigMap
+metadata: { name: conf }
+data:
+  redis.conf: |
+    appendonly yes
+    save 300 10
+    save 900 1 # often
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: redis }
+spec:
+  selector: { matchLabels: { app: redis } }
+  template:
+    metadata: { labels: { app: redis } }
+    spec:
+      containers:
+      - name: redis
+        image: redis:7
+        command: [redis-server, /etc/redis.conf]
+        volumeMounts: [{ name: conf, mountPath: /etc/redis.conf, subPath: redis.conf }]
+      volumes: [{ name: conf, configMap: { name: conf } }]
+";
+
+    #[rstest::rstest]
+    #[case(&["Reading the configuration file, at line 3", ">>> 'save 900 1 # often'", "Invalid save parameters"], Some(8))]
+    #[case(&[">>> 'appendonly \"yes\"'"], Some(6))]
+    #[case(&["Bad file format"], None)]
+    fn the_line_that_redis_quotes_is_found_in_the_manifests(#[case] words: &[&str], #[case] line: Option<u64>) {
+        let set = ManifestSet::parse(SET, "redis.yaml").expect("is read");
+        let roles = Roles::of(&set);
+        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+        assert_eq!(place_of_directive(&roles.redis[0].server.config, &words).map(|place| place.line), line);
+    }
+
+    #[test]
+    fn the_error_is_quoted_and_no_time() {
+        let log = "7:X 21 Dec 2026 07:36:00.123 # Sentinel started\n\n*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\nReading the configuration file, at line 4\n";
+        assert_eq!(end_of(log), ["*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***", "Reading the configuration file, at line 4"]);
+        assert_eq!(end_of("7:X 21 Dec 2026 07:36:00.123 # Can't open  the log\n"), ["Can't open  the log"]);
+        assert_eq!(end_of("unknown flag: -x\nUsage of /redis_exporter:\n  -version\n"), ["unknown flag: -x"]);
+    }
+
+    #[test]
+    fn every_log_has_an_end_of_few_lines() {
+        const PARTS: [&str; 7] = ["\n", " ", "7:X 21 Dec 2026 07:36:00.123 # ", "*** FATAL", "é:", "1:M", "bye\n"];
+        for number in 0..PARTS.len().pow(6) {
+            let log: String = (0..6).map(|digit| PARTS[number / PARTS.len().pow(digit) % PARTS.len()]).collect();
+            let log = log.repeat(3);
+            let end = end_of(&log);
+            assert!(end.len() <= LOG_LINES && end.iter().all(|line| log.contains(line.as_str())), "{log:?}: {end:?}");
+            assert_eq!(end.is_empty(), log.lines().all(|line| message(line).is_empty()), "{log:?}");
+        }
+    }
+
+    #[rstest::rstest]
+    #[case::as_written(&[">>> 'sentinel monitor m redis-0 6379'", "Unrecognized sentinel configuration statement."], true)]
+    #[case::made_by_a_script(&[">>> 'sentinel monitor m  6379 2'"], false)]
+    #[case::a_name_that_is_not_there_yet(&[">>> 'sentinel monitor m redis-0 6379'", "Can't resolve instance hostname."], false)]
+    #[case::no_config_line(&["Connection refused"], false)]
+    fn only_a_refused_line_of_the_files_is_certain(#[case] log: &[&str], #[case] is_certain: bool) {
+        let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {s.conf: \"port 1\\nsentinel monitor m redis-0 6379\\n\"}}";
+        let set = ManifestSet::parse(map, "c.yaml").expect("manifests");
+        let cause = Cause { last_words: log.iter().map(|line| (*line).to_owned()).collect(), ..Cause::default() };
+        assert_eq!(refuses_a_line_of(&set, &cause), is_certain);
+    }
+}
