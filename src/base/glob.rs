@@ -27,17 +27,6 @@ impl Glob {
         Self::build(GlobBuilder::new(&glob).backslash_escape(true).empty_alternates(true), pattern)
     }
 
-    /// A line of `.gitignore` without its `!` and its last `/`. Without another `/` it matches at any depth.
-    pub(crate) fn gitignore(pattern: &str) -> Self {
-        if pattern.is_empty() {
-            return Self(None);
-        }
-        let depth = if pattern.contains('/') { "" } else { "**/" };
-        // All that is in a folder includes its kustomization, so the folder itself matches.
-        let glob = format!("{depth}{}", literal_braces(pattern.trim_start_matches('/').trim_end_matches("/**")));
-        Self::build(GlobBuilder::new(&glob).literal_separator(true).backslash_escape(true), pattern)
-    }
-
     fn build(builder: &GlobBuilder<'_>, pattern: &str) -> Self {
         if pattern.len() > LONGEST_PATTERN {
             return Self(None);
@@ -58,7 +47,8 @@ fn single_stars(pattern: &str) -> String {
     letters.into_iter().collect()
 }
 
-fn literal_braces(pattern: &str) -> String {
+/// For dialects without alternatives.
+pub(crate) fn literal_braces(pattern: &str) -> String {
     pattern.replace('{', "[{]").replace('}', "[}]")
 }
 
@@ -88,12 +78,6 @@ mod tests {
     #[case::inner_list(Glob::argo, "*.{yaml,yml}", "a.yml", true)]
     #[case::needs_a_folder(Glob::argo, "**/a.yaml", "a.yaml", false)]
     #[case::invalid(Glob::argo, "[a", "[a", false)]
-    #[case::name(Glob::gitignore, "a.y?ml", "b/a.yaml", true)]
-    #[case::anchored(Glob::gitignore, "/a.yaml", "b/a.yaml", false)]
-    #[case::no_folder_between(Glob::gitignore, "a/**/b", "a/b", true)]
-    #[case::the_folder_itself(Glob::gitignore, "a/**", "a", true)]
-    #[case::nothing(Glob::gitignore, "", "a.yaml", false)]
-    #[case::braces(Glob::gitignore, "*.{yaml,yml}", "a.yml", false)]
     fn each_dialect_has_its_wildcards(#[case] dialect: fn(&str) -> Glob, #[case] pattern: &str, #[case] text: &str, #[case] matches: bool) {
         assert_eq!(dialect(pattern).matches(text), matches);
     }

@@ -2,11 +2,12 @@
 
 use crate::{
     base::{
-        glob::Glob,
+        glob::literal_braces,
         redact::names::{CREDENTIALS, Kind, mentions},
     },
     manifest::object::{files, git, guard::real},
 };
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -17,12 +18,7 @@ pub(super) const LEFT_OUT: &str = "is missing and git ignores it; the secrets in
 
 /// The patterns of each file that has been read.
 #[derive(Default)]
-pub(super) struct Ignore(BTreeMap<PathBuf, Vec<Pattern>>);
-
-struct Pattern {
-    glob: Glob,
-    is_negated: bool,
-}
+pub(super) struct Ignore(BTreeMap<PathBuf, Vec<Gitignore>>);
 
 impl Ignore {
     /// Whether these files, the outermost first, leave a real path out.
@@ -65,17 +61,28 @@ pub(super) fn names_secrets(name: &str) -> bool {
         || mentions(folder.rsplit('/').next().unwrap_or(folder), &[Kind::Secret])
 }
 
-fn parse(text: &str) -> Vec<Pattern> {
-    let lines = text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let glob = |line: &str| Glob::gitignore(line.trim_start_matches('!').trim_end_matches('/'));
-    lines.map(|line| Pattern { glob: glob(line), is_negated: line.starts_with('!') }).collect()
+/// One matcher for each valid line, because for Flux a later line about a folder overrides an earlier one about a file in it.
+fn parse(text: &str) -> Vec<Gitignore> {
+    text.lines().filter(|line| !line.trim_matches(['!', '/', ' ']).is_empty()).filter_map(matcher).collect()
+}
+
+fn matcher(line: &str) -> Option<Gitignore> {
+    let line = literal_braces(line.trim_end());
+    let mut builder = GitignoreBuilder::new(".");
+    builder.add_line(None, &line).ok()?;
+    // All that is in a folder includes its kustomization, so the folder itself matches.
+    if let Some(folder) = line.strip_suffix("/**").filter(|_| !line.starts_with('#')) {
+        let negation = if folder.starts_with('!') { "!" } else { "" };
+        builder.add_line(None, &format!("{negation}/{}", folder.trim_start_matches(['!', '/']))).ok()?;
+    }
+    builder.build().ok()
 }
 
 /// Whether the last pattern that matches the path, or a folder above it, leaves the path out.
-fn last_match(patterns: &[Pattern], path: &Path) -> Option<bool> {
-    let paths: Vec<_> = path.ancestors().map(Path::to_string_lossy).filter(|path| !path.is_empty()).collect();
-    let last = patterns.iter().rfind(|pattern| paths.iter().any(|path| pattern.glob.matches(path)))?;
-    Some(!last.is_negated)
+fn last_match(patterns: &[Gitignore], path: &Path) -> Option<bool> {
+    let paths: Vec<_> = path.ancestors().filter(|path| !path.as_os_str().is_empty()).collect();
+    let mut matches = patterns.iter().rev().flat_map(|pattern| paths.iter().map(|path| pattern.matched(path, true)));
+    matches.find(|found| !found.is_none()).map(|found| found.is_ignore())
 }
 
 #[cfg(test)]
@@ -87,6 +94,12 @@ mod tests {
     #[case("*.yaml", Some(true))]
     #[case("shop/", Some(true))]
     #[case("/shop", None)]
+    #[case("a.y?ml", Some(true))]
+    #[case("apps/**/shop", Some(true))]
+    #[case("apps/shop/a.yaml/**", Some(true))]
+    #[case("shop/**", None)]
+    #[case("/\n!", None)]
+    #[case("*.{yaml,yml}", None)]
     #[case("apps/**/a.yaml", Some(true))]
     #[case("/*\n!/apps/\n# apps", Some(false))]
     #[case("!a.yaml\nshop/", Some(true))]

@@ -1,42 +1,36 @@
 //! Times as Go writes them: `60s`, `1h30m`, `500ms`.
 
+use crate::base::time;
 use std::time::Duration;
 
 /// What `kubectl` makes of a time below zero, and as long as it waits itself at most.
 pub(super) const A_WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// Our reader also knows units such as `min`, which `kubectl` refuses.
+const UNITS: [&str; 7] = ["ns", "us", "µs", "ms", "s", "m", "h"];
+
 /// Reads a time; the error says what is wrong in Go's words.
 pub(super) fn parse(text: &str) -> Result<Duration, String> {
-    let (rest, negative) = text.strip_prefix('-').map_or((text.strip_prefix('+').unwrap_or(text), false), |rest| (rest, true));
-    let mut rest = rest;
-    let mut seconds = 0.0;
-    let wrong = || format!("invalid duration \"{text}\"");
-    if rest.is_empty() {
-        return Err(wrong());
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    if unsigned == "0" {
+        return Ok(Duration::ZERO);
     }
-    while rest != "0" && !rest.is_empty() {
-        let digits = rest
-            .find(|letter: char| !letter.is_ascii_digit() && letter != '.')
-            .ok_or_else(|| format!("missing unit in duration \"{text}\""))?;
-        let number: f64 = rest[..digits].parse().map_err(|_| wrong())?;
-        rest = &rest[digits..];
-        let unit = rest.find(|letter: char| letter.is_ascii_digit() || letter == '.').unwrap_or(rest.len());
-        seconds += number
-            * match &rest[..unit] {
-                "ns" => 1e-9,
-                "us" | "µs" => 1e-6,
-                "ms" => 1e-3,
-                "s" => 1.0,
-                "m" => 60.0,
-                "h" => 3600.0,
-                other => return Err(format!("unknown unit \"{other}\" in duration \"{text}\"")),
-            };
-        rest = &rest[unit..];
+    if unsigned.ends_with(is_of_number) {
+        return Err(format!("missing unit in duration \"{text}\""));
     }
-    match negative {
-        true => Ok(A_WEEK),
-        false => Duration::try_from_secs_f64(seconds).map_err(|_| wrong()),
+    if let Some(unit) = unsigned.split(is_of_number).skip(1).find(|unit| !unit.is_empty() && !UNITS.contains(unit)) {
+        return Err(format!("unknown unit \"{unit}\" in duration \"{text}\""));
     }
+    // Go reads `.5s` too.
+    match time::duration(&format!("0{unsigned}")).ok().filter(|_| unsigned.starts_with(is_of_number)) {
+        Some(_) if text.starts_with('-') => Ok(A_WEEK),
+        Some(duration) => Ok(duration),
+        None => Err(format!("invalid duration \"{text}\"")),
+    }
+}
+
+fn is_of_number(letter: char) -> bool {
+    letter.is_ascii_digit() || letter == '.'
 }
 
 #[cfg(test)]
@@ -49,6 +43,8 @@ mod tests {
     #[case("1h30m", Ok(Duration::from_secs(5400)))]
     #[case("500ms", Ok(Duration::from_millis(500)))]
     #[case("1.5s", Ok(Duration::from_millis(1500)))]
+    #[case(".5s", Ok(Duration::from_millis(500)))]
+    #[case("5min", Err("unknown unit \"min\" in duration \"5min\""))]
     #[case("0", Ok(Duration::ZERO))]
     #[case("0s", Ok(Duration::ZERO))]
     #[case("-1s", Ok(A_WEEK))]
