@@ -112,8 +112,7 @@ fn place_of_directive(config: &Config, words: &[String]) -> Option<Place> {
     let (name, values) = (parts.next()?.to_lowercase(), parts.collect::<Vec<_>>());
     let settings = config.settings(&name);
     // A comment behind the values may be a part of neither.
-    let alike =
-        |setting: &&Setting| setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count();
+    let alike = |setting: &&Setting| setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count();
     settings.iter().rev().max_by_key(alike).map(|setting| setting.place.clone())
 }
 

@@ -1,7 +1,10 @@
 //! A container that may use Redis: its settings, and where it may have further ones.
 
-use crate::manifest::redis::roles::clients::settings::{self, Setting};
-use crate::manifest::{Container, Index, object::json};
+use crate::manifest::{
+    Container, Index,
+    object::json,
+    redis::roles::clients::settings::{self, Setting},
+};
 
 /// The images of servers that take no address of a Redis from their variables.
 const NO_CLIENTS: &str = "adminer caddy cassandra certbot clickhouse-server cloudflared couchdb elasticsearch haproxy httpd influxdb kafka \

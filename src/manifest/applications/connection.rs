@@ -9,8 +9,17 @@ use super::{
     policies,
     policies::Access,
 };
-use crate::manifest::redis::roles::clients::{configured::{Configured, Sources}, settings::Setting};
-use crate::manifest::{ObjectKey, Place, Source, Workload, object::index::leads_to, redis::roles::Redis};
+use crate::manifest::{
+    ObjectKey, Place, Source, Workload,
+    object::index::leads_to,
+    redis::roles::{
+        Redis,
+        clients::{
+            configured::{Configured, Sources},
+            settings::Setting,
+        },
+    },
+};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 

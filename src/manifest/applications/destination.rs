@@ -1,13 +1,12 @@
 //! Finds where a host name leads from a workload, as the DNS of Kubernetes or of Docker Compose would.
 
-use crate::manifest::redis::roles::clients::settings::is_placeholder;
 use crate::{
     base::products,
     manifest::{
         Index, Object, ObjectKey, Roles, Source, Workload, is_built_in,
         object::{index::leads_to, json},
         redis::{
-            roles::{Proxy, Redis, Server},
+            roles::{Proxy, Redis, Server, clients::settings::is_placeholder},
             stand_in::nearly::is_nearly,
         },
         render::compose::{Dns, Lookup, is_loopback},

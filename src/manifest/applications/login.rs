@@ -5,12 +5,17 @@ use super::{
     client::{Client, has_hidden_settings},
     destination::Network,
 };
-use crate::manifest::redis::roles::clients::{configured::Configured, settings::{Setting, is_placeholder}};
 use crate::{
     base::redact::names::{Kind, usual_words},
     manifest::{
         Container, Index, Source, Workload,
-        redis::roles::{Config, Redis},
+        redis::roles::{
+            Config, Redis,
+            clients::{
+                configured::Configured,
+                settings::{Setting, is_placeholder},
+            },
+        },
         render::compose::STAND_IN_PASSWORD,
     },
 };

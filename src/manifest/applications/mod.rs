@@ -24,8 +24,10 @@ use super::{
     redis::{relevant::left_alone, roles::Redis},
     render::compose::{Development, Names},
 };
-use crate::manifest::redis::roles::clients::{configured, settings::Setting};
-use crate::base::{products, redact::Redactor};
+use crate::{
+    base::{products, redact::Redactor},
+    manifest::redis::roles::clients::{configured, settings::Setting},
+};
 pub(crate) use connection::{Connection, Dial, Outdated, Via, is_for_readers};
 pub(crate) use fault::{Fault, FaultKind};
 pub(crate) use login::{Login, NEEDLESS_PASSWORD};

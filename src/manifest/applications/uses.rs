@@ -4,12 +4,17 @@ use super::{
     client::{Bundled, Client, Evidence},
     destination::Network,
 };
-use crate::manifest::redis::roles::clients::{configured::Configured, settings::Setting};
 use crate::{
     base::products,
     manifest::{
         ObjectKey, Place, Source,
-        redis::{job_libraries, roles::Redis},
+        redis::{
+            job_libraries,
+            roles::{
+                Redis,
+                clients::{configured::Configured, settings::Setting},
+            },
+        },
         words,
     },
 };

@@ -1,8 +1,9 @@
 //! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that they need.
 
 use super::{Applications, FaultKind, client::Client, destination::Network};
-use crate::manifest::redis::roles::clients::settings;
-use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to, render::compose::Dns};
+use crate::manifest::{
+    Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to, redis::roles::clients::settings, render::compose::Dns,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Keys = BTreeSet<ObjectKey>;

@@ -55,12 +55,12 @@ impl Object {
         self.metadata("namespace")
     }
 
-    #[inline]
     /// Whether it is a network policy that Kubernetes does not define, such as one of Cilium or Calico.
     pub(crate) fn is_plugin_policy(&self) -> bool {
         self.kind().ends_with("NetworkPolicy") && self.group().contains('.') && self.group() != "networking.k8s.io"
     }
 
+    #[inline]
     fn metadata(&self, key: &str) -> &str {
         field(&self.json, "metadata").and_then(|metadata| field(metadata, key)?.as_str()).unwrap_or_default()
     }

@@ -1,7 +1,11 @@
 //! A NetworkPolicy keeps the Redis pods from each other.
 
 use crate::{
-    manifest::{Object, network_policy::{Decision, Direction, Pod, decide}, roles::Server},
+    manifest::{
+        Object,
+        network_policy::{Decision, Direction, Pod, decide},
+        roles::Server,
+    },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
 };

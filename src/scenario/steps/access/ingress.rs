@@ -2,9 +2,9 @@
 
 use crate::{
     manifest::{
-        Index, Object, Place, Workload,
+        Index, Object, Place, Workload, json,
         network_policy::{Direction, NAMESPACE_NAME, Pod, Term, Unmet},
-        json, selector,
+        selector,
     },
     scenario::steps::Failure,
 };

@@ -2,7 +2,10 @@
 
 use super::ingress::Attempt;
 use crate::{
-    manifest::{Index, Place, Workload, network_policy::{Pod, not_evaluated}},
+    manifest::{
+        Index, Place, Workload,
+        network_policy::{Pod, not_evaluated},
+    },
     scenario::steps::{
         Failure, Premise, Step, World,
         manifests::pods::lone_pod,

@@ -3,7 +3,10 @@
 use crate::{
     base::wait::{Look, Until, watched},
     manifest::{Object, ObjectKey, Roles, Workload},
-    rules::{Lack, StandIn, crash::{Diagnosis, FailedPod, end_of, image_of, key_of_an_operator}},
+    rules::{
+        Lack, StandIn,
+        crash::{Diagnosis, FailedPod, end_of, image_of, key_of_an_operator},
+    },
     scenario::steps::{
         Failure, Step,
         stage::{
@@ -11,10 +14,7 @@ use crate::{
             live::{container_in, is_terminating, pods_of},
         },
     },
-    survival::{
-        fault::key_of,
-        wordings::Logged,
-    },
+    survival::{fault::key_of, wordings::Logged},
     targets::{
         Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
         status::{ContainerKind, ContainerStatus},
@@ -153,4 +153,3 @@ fn repeated_miss(stand_in: StandIn<'_>, log: &str) -> Option<Lack> {
     let (last, lack) = log.lines().rev().find_map(|line| Some((line, stand_in.lacks_program([line])?)))?;
     (log.lines().filter(|line| *line == last).count() >= REPEATS).then_some(lack)
 }
-

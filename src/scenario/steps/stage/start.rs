@@ -11,9 +11,7 @@ use crate::{
             stage::{Stage, live::pods_of},
         },
     },
-    survival::{
-        fault::key_of,
-    },
+    survival::fault::key_of,
     targets::{RESTARTS, status::ContainerStatus},
     verdicts::step_and_message,
 };

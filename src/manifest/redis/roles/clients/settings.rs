@@ -2,7 +2,14 @@
 
 use crate::{
     base::products,
-    manifest::{Container, Index, ObjectKey, Place, Source, redis::{job_libraries::DEPENDENCY_FILES, roles::{environment::Variable, mounted::File}}, words},
+    manifest::{
+        Container, Index, ObjectKey, Place, Source,
+        redis::{
+            job_libraries::DEPENDENCY_FILES,
+            roles::{environment::Variable, mounted::File},
+        },
+        words,
+    },
 };
 use std::collections::HashMap;
 

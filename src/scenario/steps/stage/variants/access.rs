@@ -2,7 +2,7 @@
 
 use super::edit::{Program, add_options, field, put, set_variable};
 use crate::{
-    manifest::{ManifestSet, Object, Roles, Workload, json, network_policy::Direction, roles::ContainerId},
+    manifest::{ManifestSet, Object, Roles, Workload, network_policy::Direction, roles::ContainerId},
     plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, Step,
