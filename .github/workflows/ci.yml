@@ -1,4 +1,4 @@
-# ci/run and the guarantees on kind for every change; ci/full once a week and on request. Nodes are kind's own images.
+# ci/run and the guarantees on kind for every change; the lanes of ci/full once a week and on request. Nodes are kind's own images.
 name: ci
 on:
   push:
@@ -65,9 +65,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 360
-    env:
-      LEVEL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || 'run' }}
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -83,11 +81,65 @@ jobs:
       - run: |
           rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
           rustup default 1.95
-      - run: ci/"$LEVEL" --kind
+      - run: ci/run --kind
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         if: failure()
         with:
           name: evidence-${{ runner.arch }}
+          path: |
+            .redis-conformance/evidence
+            target/tmp/features
+          include-hidden-files: true
+          if-no-files-found: ignore
+  lanes:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(ci/full --list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+  full:
+    needs: lanes
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        lane: ${{ fromJSON(needs.lanes.outputs.names) }}
+        exclude:
+          - { runner: ubuntu-24.04-arm, lane: platforms }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/cache@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
+        with:
+          path: |
+            ~/.cargo/registry
+            ~/.cargo/git
+            target
+          key: ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock') }}
+          restore-keys: ci-${{ runner.arch }}-
+      - run: |
+          rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
+          rustup default 1.95
+      - if: matrix.lane == 'platforms'
+        run: |
+          conda create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
+          sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
+      - run: ci/full "$LANE"
+        env:
+          LANE: ${{ matrix.lane }}
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
+        if: failure()
+        with:
+          name: evidence-${{ runner.arch }}-${{ matrix.lane }}
           path: |
             .redis-conformance/evidence
             target/tmp/features

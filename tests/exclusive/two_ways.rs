@@ -6,15 +6,23 @@ use redis_conformance::{
     mutants::{self, Change, Mutant},
 };
 use serde_json::Value;
-use std::{collections::BTreeSet, env, fs, path::Path};
+use std::{collections::BTreeSet, env, fs, num::NonZeroUsize, path::Path};
 
 /// The example manifests, then the overlays that some mutants change.
 const SETS: [&str; 5] = [".", "overlays/five", "overlays/single", "overlays/catalog-api", "overlays/tls"];
 
-/// The mutants that `MUTANTS=a,b` names, or else all.
+/// One mutant for each kind of error. The test prints the errors of each mutant that it runs.
+const SAMPLE: &str = "names-of-ready-pods-alone,quorum-of-all,names-that-are-not-resolved,nobody-to-take-over,master-returns-empty,\
+    always-the-first-pod,data-on-no-claim,memory-alone,sentinels-behind-the-policy,sentinels-that-forget-themselves";
+
+/// The mutants that `MUTANTS` chooses: `a,b` by name, or `2/4` for the second quarter of all.
 fn selected() -> Vec<&'static Mutant> {
     let all: Vec<&Mutant> = mutants::all().filter(|mutant| mutant.guarantee.starts_with("HA-")).collect();
-    let Ok(names) = env::var("MUTANTS") else { return all };
+    let names = env::var("MUTANTS").unwrap_or_else(|_| SAMPLE.into());
+    if let Some((part, parts)) = names.split_once('/') {
+        let number = |text: &str| text.parse::<NonZeroUsize>().expect("MUTANTS is a part such as 2/4").get();
+        return all.into_iter().skip(number(part) - 1).step_by(number(parts)).collect();
+    }
     let find = |name: &str| *all.iter().find(|mutant| mutant.name == name).unwrap_or_else(|| panic!("aikernel has no mutant {name}"));
     names.split(',').map(find).collect()
 }
@@ -43,7 +51,7 @@ fn findings(arguments: &[&str], wanted: fn(&Value) -> bool) -> BTreeSet<String> 
 }
 
 #[tokio::test]
-#[ignore = "slow: runs every event under each mutant of aikernel; MUTANTS=a,b chooses some"]
+#[ignore = "slow: runs every event under some mutants of aikernel; MUTANTS=1/1 chooses all"]
 async fn verify_of_the_system_names_each_error_that_verify_of_the_path_observes() {
     let mut sets = Vec::new();
     for path in SETS {

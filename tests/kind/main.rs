@@ -11,6 +11,7 @@ mod documents;
 mod existing;
 mod helm;
 mod killed;
+#[path = "../../ci/bench/measures/watch.rs"]
 mod measures;
 #[path = "../support/official.rs"]
 mod official;
@@ -29,6 +30,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     process::ExitCode,
     sync::{Arc, Mutex, PoisonError},
+    time::Instant,
 };
 
 /// A test: its name and what it does.
@@ -76,23 +78,26 @@ fn main() -> ExitCode {
     }
     let options = Arguments { test_threads: Some(1), ..Arguments::from_args() };
     let shared = Arc::new(Mutex::new(None));
-    let trial = |&(name, place): &Test| {
+    let trials = ALL.iter().map(|&(name, place)| {
         let shared = Arc::clone(&shared);
-        Trial::test(name, move || match place {
-            Own(test) => {
-                test();
-                Ok(())
-            }
-            Common(test) => {
-                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                let cluster = shared.get_or_insert_with(Cluster::make);
-                catch_unwind(AssertUnwindSafe(|| test(cluster))).map_err(|_| {
-                    cluster.keep_evidence(name);
-                    Failed::from("see its panic above")
-                })
-            }
-        })
-    };
-    let trials = ALL.iter().map(|test| trial(test).with_ignored_flag(true));
+        Trial::test(name, move || run(name, place, &shared)).with_ignored_flag(true)
+    });
     libtest_mimic::run(&options, trials.collect()).exit_code()
+}
+
+fn run(name: &str, place: Place, shared: &Mutex<Option<Cluster>>) -> Result<(), Failed> {
+    let began = Instant::now();
+    match place {
+        Own(test) => test(),
+        Common(test) => {
+            let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let cluster = shared.get_or_insert_with(Cluster::make);
+            if catch_unwind(AssertUnwindSafe(|| test(cluster))).is_err() {
+                cluster.keep_evidence(name);
+                return Err("see its panic above".into());
+            }
+        }
+    }
+    print!("<{:.0?}> ", began.elapsed());
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod containers;
+#[path = "../../../ci/bench/measures/pod.rs"]
 mod measures;
 mod network;
 mod roots;

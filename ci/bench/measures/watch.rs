@@ -1,4 +1,4 @@
-//! How long things take on a cluster, printed on request (`--ignored`): nothing here is asserted.
+//! How soon a step sees a change on a cluster. `ci/bench/watch` runs it in the test program `kind`, which has the cluster.
 
 use crate::cluster::Cluster;
 use kube::{
