@@ -33,6 +33,9 @@ fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> 
 fn explanations(root: &Path) -> io::Result<String> {
     let mut table = String::from("&[\n");
     for file in inputs(root, &["src/scenario/steps", "src/systems"])? {
+        if file.extension().is_none_or(|extension| extension != "rs") {
+            continue;
+        }
         let name = file.strip_prefix(root).map_err(io::Error::other)?;
         let text = fs::read_to_string(&file)?;
         let mut explanation = Vec::new();
@@ -66,6 +69,10 @@ fn inputs(root: &Path, folders: &[&str]) -> io::Result<Vec<PathBuf>> {
 fn gather(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
+        // Editors leave hidden swap files and locks, which may be binary or lead nowhere.
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
         if entry.file_type()?.is_dir() {
             gather(&entry.path(), files)?;
         } else {
