@@ -19,7 +19,7 @@ pub use cli::{
     cargo_test::cargo_test,
     own_code::{Answer, Deployment, DeploymentBuilder, Error, Scenario, StepFn, Steps},
 };
-use cucumber_rs::{Parameter, Step, World, feature, gherkin, given, step, tag, then, when};
+use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, when};
 use scenario::steps::codegen;
 
 mod base;

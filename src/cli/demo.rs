@@ -10,7 +10,7 @@ use super::{
 use crate::{
     base::wait::{at_most, pause},
     report::{Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
-    scenario::{case::Case, run::Keeping},
+    scenario::{case::Case, run::Keeping, unmeasured::Asked},
     systems::BUILT_INS,
     targets::image::{WITHOUT, is_without_registries},
     verdicts::{Exit, ScenarioResult},
@@ -150,6 +150,7 @@ impl Demo {
         let scenarios = if self.tour { Self::run_tour(&mut session)? } else { self.run_scenes(&mut session, &style) };
         let verdict = session.verdict(scenarios);
         let mut run = session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
+        run.unmeasured = session.wait_for(Asked::default().why_unmeasured(&session.subjects, &[], &run.verdict));
         run.limited_by = run.verdict.guarantees().into_iter().flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id]).collect();
         let written = self.report(&run, Extras { origins: &origins, ..Extras::default() }, session.folder());
         let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();

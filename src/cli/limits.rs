@@ -49,6 +49,11 @@ impl LimitFlags {
         self.max_loss.is_some() || entries.any(|limits| !limits.require.is_empty() || limits.max_loss.is_some())
     }
 
+    /// Each limit of the command line, with its flag.
+    pub(super) fn given(&self) -> impl Iterator<Item = (&'static str, Duration)> {
+        [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)].into_iter().filter_map(|(flag, limit)| Some((flag, limit?)))
+    }
+
     /// Applies the limits to a finished run. The config file requires only the events that are `selected`.
     pub(super) fn enforce(&self, run: &mut Run, session: &Session, config: &Config, selected: impl Fn(Event) -> bool) {
         run.verdict.enforce(|system, redis| {
@@ -61,15 +66,7 @@ impl LimitFlags {
                 max_loss: self.max_loss.or(entries.iter().filter_map(|limits| limits.max_loss).min()),
             }
         });
-        let has_events =
-            run.verdict.events().next().is_some() || run.verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty());
-        for (flag, limit) in [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)] {
-            let Some(limit) = limit else { continue };
-            run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
-            if !has_events && run.unmeasured.is_none() {
-                run.unmeasured = Some(format!("{flag}: nothing was measured; it applies to the events of `verify PATH`"));
-            }
-        }
+        run.chosen_by.extend(self.given().flat_map(|(flag, limit)| [flag.to_owned(), format!("{limit:?}")]));
         run.chosen_by.extend(self.no_config_limits.then(|| "--no-config-limits".to_owned()));
     }
 }

@@ -3,10 +3,7 @@
 use super::output::print_error;
 use crate::{
     base::redact::REDACTED,
-    scenario::steps::{
-        Failure,
-        own::{record_panic, rust_steps},
-    },
+    scenario::steps::own::{record_panic, rust_steps},
 };
 use std::{
     backtrace::Backtrace,
@@ -67,10 +64,6 @@ pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
 }
 
 fn report(panic: &PanicHookInfo<'_>) {
-    // Cucumber turns a step that does not hold into a panic, which the executor catches.
-    if Failure::is_pending() {
-        return;
-    }
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
     if rust_steps().iter().any(|step| !is_our_source(step.location.file())) && !is_ours(&at) {
         // Its message may hold a password, so only the report has it.

@@ -246,7 +246,7 @@ impl Session {
             required: Vec::new(),
             chosen_by: what.selection().chosen_by(config),
             limited_by: what.selection().limited_by(),
-            unmeasured: Some(self.subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty()),
+            unmeasured: None,
             bug: panics::any(),
             verdict,
         }

@@ -4,6 +4,7 @@
 //! Four types keep their released shape here, and are converted to the engine's: the config, a scenario's result, changes and events.
 
 mod built_in;
+mod collection;
 pub mod config;
 mod conversions;
 mod methods;
@@ -105,7 +106,10 @@ pub mod runbook {
 
 /// Moved to `scenario::steps`.
 pub mod steps {
-    pub use crate::{compat::built_in::phrases, scenario::steps::*};
+    pub use crate::{
+        compat::{built_in::phrases, collection::within_scenario},
+        scenario::steps::*,
+    };
 }
 
 /// Moved to `base::time`.

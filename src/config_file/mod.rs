@@ -18,7 +18,7 @@ use crate::{
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
-pub(crate) use named_files::{local_command, paths_of_command};
+pub(crate) use named_files::paths_of_command;
 pub(crate) use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Finds the files of the repository that the steps of a system name.
 
 use super::Config;
-use crate::plan::spec::Document;
+use crate::plan::spec::{Document, Property};
 use std::{collections::BTreeSet, path::PathBuf};
 
 impl Config {
@@ -10,20 +10,17 @@ impl Config {
         let Some(system) = self.systems.own.get(system) else { return Vec::new() };
         let (documents, root) = (Document::read_all(&system.features).unwrap_or_default(), self.root());
         let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
-        let texts = scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| step.docstring.iter().chain([&step.value]));
-        let of_commands = texts.clone().flat_map(|text| paths_of_command(text)).map(|path| root.join(path)).filter(|path| path.is_file());
+        let steps = scenarios.flat_map(|scenario| &scenario.steps);
+        let commands = steps.clone().filter_map(|step| Property::RunsLocalCommand.first_argument(step));
+        let of_commands = commands.flat_map(paths_of_command).map(|path| root.join(path)).filter(|path| path.is_file());
+        let texts = steps.flat_map(|step| step.docstring.iter().chain([&step.value]));
         texts.flat_map(|text| paths_from_root(text)).map(|path| root.join(path)).chain(of_commands).collect()
     }
 }
 
-/// The command of the step `the command "…" is run on this machine`, with its quotes. `gate` admits that step by its whole text.
-pub(crate) fn local_command(step: &str) -> Option<&str> {
-    Some(step.strip_prefix("the command ")?.rsplit_once(" is run on this machine")?.0)
-}
-
-/// What may be a path in a step that runs a local command. Each begins behind its last `..`, `.` or variable.
-pub(crate) fn paths_of_command(step: &str) -> BTreeSet<PathBuf> {
-    let quoted = local_command(step).unwrap_or_default().split(['"', '\'', '\\']);
+/// What may be a path in a command. Each begins behind its last `..`, `.` or variable.
+pub(crate) fn paths_of_command(command: &str) -> BTreeSet<PathBuf> {
+    let quoted = command.split(['"', '\'', '\\']);
     let words = quoted.clone().flat_map(|text| text.split(|letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter)));
     let path = |word: &str| -> PathBuf {
         let parts: Vec<&str> = word.rsplit('/').take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$')).collect();
@@ -60,7 +57,9 @@ mod tests {
             path in "([a-zé]{1,5}/)?[a-z]{1,5}[.]yml",
             form in proptest::sample::select(&["play §", "play ./§; ls", "play --file=§", "play -e @../§|cat", r#"play \"$PWD\"/§"#, "play <${A}/§"][..]),
         ) {
-            let paths = paths_of_command(&format!("the command \"{}\" is run on this machine 2 times", form.replace('§', &path)));
+            let step = format!("When the command \"{}\" is run on this machine 2 times", form.replace('§', &path));
+            let case = crate::scenario::case::Case::sample("a", &[]).with_steps(&[&step]);
+            let paths: Vec<_> = case.scenario.steps.arguments(Property::RunsLocalCommand).flat_map(paths_of_command).collect();
             assert!(paths.contains(&PathBuf::from(path)) && !paths.contains(&PathBuf::from("run")), "{paths:?}");
         }
     }

@@ -8,3 +8,4 @@ pub(crate) mod run;
 pub(crate) mod runbook;
 pub(crate) mod selection;
 pub(crate) mod steps;
+pub(crate) mod unmeasured;

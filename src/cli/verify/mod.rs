@@ -1,18 +1,17 @@
 //! `verify`: holds promises against manifests and reports what became of each.
 
+mod run;
+
 use super::{
     Arguments, Problem,
-    applications::{self, ApplicationFlags},
-    cargo_test::Plan,
-    documents::{self, DocumentFlags, Documents},
-    events, keep,
+    applications::ApplicationFlags,
+    documents::{DocumentFlags, Documents},
+    events,
     limits::{self, LimitFlags},
     output::{print, print_error},
     own_code::serve,
-    progress::{shown, waits_sent},
     released_flags::ReleasedFlags,
     report_file::{ReportFile, among},
-    session::Session,
     shard::{Shard, Split},
     what::What,
 };
@@ -20,20 +19,19 @@ use crate::{
     config_file::Config,
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
-    report::{Extras, FORMATS, Format, HTML, Purpose, Run, Style, inert, nearby, plural},
-    rules,
+    report::{FORMATS, Run, inert, plural},
     scenario::{
         case::{Case, OldManifests},
-        protocol::{Comparison, Message, Request, TestFilter},
-        run::{Keeping, add_other_findings, dry_run},
+        protocol::{Comparison, Request, TestFilter},
+        run::dry_run,
         selection::{Choice, Subjects},
     },
-    verdicts::{Exit, Verdict, is_generic, survival::Event},
+    verdicts::{Exit, is_generic, survival::Event},
 };
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
-use std::{io, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
 #[derive(Debug, Args)]
@@ -141,14 +139,6 @@ fn size(text: &str) -> Result<ByteSize, &'static str> {
     text.parse().ok().filter(|size| *size >= ByteSize::mib(1)).ok_or("expected a size of at least 1MiB, such as 500MiB or 2GiB")
 }
 
-/// What must be known of measured outages where others took of the same machine.
-fn crowded(verdict: &Verdict) -> Option<String> {
-    let beside = verdict.beside_outages();
-    let remark =
-        || format!("up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1");
-    (beside > 0).then(remark)
-}
-
 impl Verify {
     pub(super) fn is_cargo_test(&self) -> bool {
         self.tests().is_some()
@@ -234,111 +224,6 @@ impl Verify {
         self.reports.iter().map(|report| report.path.clone()).collect()
     }
 
-    /// Runs within the node.
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let mut config = arguments.config()?;
-        if matches!(self.request, Some(Request::Serve)) {
-            return serve::run(self.what_runs(&config), &config);
-        }
-        (config.data_size, config.data_budget) = (self.data_size.or(config.data_size), self.data_budget.or(config.data_budget));
-        config.uses = self.comparison().uses.unwrap_or(config.uses);
-        // A limit that is not met needs its cause.
-        config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
-        let keeping = Keeping::at_most(if self.keep { keep::MOST } else { 0 });
-        let what = self.what_runs(&config);
-        let documents = self.documents(&config)?;
-        let split = match self.shard {
-            Some(shard) => self.with_all_cases(&config, async |subjects, cases| {
-                let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
-                Ok(Split::of(shard, &cases).await.or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
-            })?,
-            None => None,
-        };
-        let select = |session: &Session| {
-            let mut cases = session.wait_for(self.cases(&session.subjects, &config));
-            let others = split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
-            (Plan::select(self.tests(), &what.place, &mut cases), cases, others)
-        };
-        let mut session = Session::open_for(
-            &what,
-            &config,
-            |runtime, events| {
-                if matches!(self.request, Some(Request::Compare(_))) {
-                    waits_sent(runtime, events)
-                } else {
-                    shown(runtime, events, arguments.color)
-                }
-            },
-            self.keep,
-            keeping,
-            |session| Some(select(session).1),
-        )?;
-        let mut coverage = documents::coverage(&session, documents);
-        let has_page = self.format == HTML.name || self.reports.iter().any(|report| report.format.name == HTML.name);
-        let origins = if has_page { session.origins(&what) } else { Vec::new() };
-        let (mut plan, mut cases, others) = select(&session);
-        let shard = split.as_ref().map(|split| session.wait_for(split.scope(&others)));
-        let mut demand = session.provider().can_remove_nodes().then(|| session.demand(&cases));
-        let scenarios = session.try_cases_reporting(Purpose::Verify, &cases, &mut |index, result| {
-            if let Some(demand) = &mut demand {
-                demand.finish(index);
-                session.announce(demand);
-            }
-            let is_its_event = |event| cases[index].tagged_event() == Some(event);
-            // Only the whole run can leave a limit unmeasured.
-            let judge = |scenarios| {
-                let verdict = Verdict { shard: shard.clone(), ..session.verdict(scenarios) };
-                Run { unmeasured: None, ..self.judge(arguments, &config, &session, &coverage, verdict, is_its_event) }
-            };
-            if let Err(error) = plan.record(index, result, judge) {
-                print_error(&format!("error: the test program takes no more results: {error}"));
-                session.cancel.cancel();
-            }
-        });
-        session.finish();
-        let verdict = Verdict { shard, ..session.verdict(scenarios) };
-        let mut run = self
-            .judge(arguments, &config, &session, &coverage, verdict, |event| self.allows(event) && !plan.skipped_events.contains(&event));
-        // `cargo test` has a test for each guarantee, and none for the rest.
-        if !self.is_comparison() && self.tests().is_none() {
-            let is_system = |subject: &&_| cases.iter().any(|case| Arc::ptr_eq(&case.subject, subject) && !case.is_generic());
-            for subject in session.subjects.all.iter().filter(is_system) {
-                session.wait_for(add_other_findings(&mut run.verdict, subject, session.redactor(), run.limited_by.is_empty()));
-            }
-            let tried = session.subjects.all.iter().filter(|subject| cases.iter().any(|case| Arc::ptr_eq(&case.subject, subject)));
-            let readers: Vec<_> = tried.filter_map(|subject| session.wait_for(subject.reader(session.redactor()))).collect();
-            rules::try_advice(&readers, &config, run.verdict.findings_mut());
-        }
-        // One shard is enough to try an upgrade or to start the applications.
-        cases.extend(others);
-        if self.from.is_some()
-            && run.unmeasured.is_none()
-            && self.takes_defaults()
-            && !cases.iter().flat_map(Case::injected).any(Event::changes_manifests)
-        {
-            run.unmeasured = Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
-        }
-        // The config file also holds for runs of other events, and of systems.
-        let is_due = self.applications.workloads.is_some() || run.limited_by.is_empty() && cases.iter().any(Case::is_generic);
-        if let Some(names) = what.applications.as_ref().filter(|_| is_due && run.unmeasured.is_none()) {
-            run.unmeasured = applications::not_started(names, &session, &cases);
-        }
-        run.unmeasured = run.unmeasured.take().or(split.and_then(|split| split.unread));
-        // Added last: unlike other narrowed runs, the shards together answer for the whole.
-        run.limited_by.extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
-        // A filter may have left out all that a limit applies to.
-        run.unmeasured.take_if(|_| !plan.skipped_events.is_empty());
-        documents::redact(&session, &mut coverage);
-        let reported = self.report(&run, &session, Extras { verbose: self.verbose, coverage: &coverage, origins: &origins }, arguments);
-        if reported.is_ok() && !session.subjects.all.is_empty() {
-            print_error(&format!("evidence: {}", nearby(session.folder())));
-            if self.keep {
-                keep::hold(&session, &Style::of(&io::stderr(), arguments.color));
-            }
-        }
-        session.close().and(reported).map(|()| run.exit().exit)
-    }
-
     /// The cases that a run would try. It starts nothing.
     pub(super) fn planned_cases(&self, arguments: &Arguments) -> Result<Vec<Case>, Problem> {
         self.with_planned_cases(arguments, async |cases| Ok(cases))
@@ -418,35 +303,6 @@ impl Verify {
         Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
     }
 
-    /// The run that this verdict makes, held to the limits. Only the `selected` events can be required.
-    fn judge(
-        &self,
-        arguments: &Arguments,
-        config: &Config,
-        session: &Session,
-        coverage: &[Coverage],
-        mut verdict: Verdict,
-        selected: impl Fn(Event) -> bool,
-    ) -> Run {
-        verdict.excuse_other_applications(session.subjects.all.iter().any(|subject| subject.names_applications()));
-        if !config.all_findings {
-            rules::fold_losses(&mut verdict);
-        }
-        for subject in &session.subjects.all {
-            verdict.add_untested(&subject.system.name, subject.untested());
-        }
-        coverage.iter().for_each(|coverage| verdict.cite(coverage));
-        verdict.remarks.extend(crowded(&verdict));
-        let mut run = session.run(&self.what(config), arguments.config.as_deref(), session.clock.elapsed(), verdict);
-        (run.strict, run.required) = (self.strict, self.required.iter().copied().filter(|event| selected(*event)).collect());
-        run.chosen_by.extend(self.documents.arguments());
-        run.limited_by.extend(self.selection());
-        self.limits.enforce(&mut run, session, config, selected);
-        let sizes = [("--data-size", self.data_size), ("--data-budget", self.data_budget)];
-        run.chosen_by.extend(sizes.into_iter().filter_map(|(flag, size)| Some([flag.to_owned(), size?.as_u64().to_string()])).flatten());
-        run
-    }
-
     /// The arguments that choose some of the scenarios, written for a shell.
     fn selection(&self) -> impl Iterator<Item = String> {
         let tags = self.tags.iter().map(|tags| ("--tags", format!("'{tags}'")));
@@ -483,20 +339,5 @@ impl Verify {
         } else {
             self.takes_defaults() || events.any(|event| self.allows(event))
         }
-    }
-
-    fn report(&self, run: &Run, session: &Session, extras: Extras<'_>, arguments: &Arguments) -> Result<(), Problem> {
-        let style = Style::of(&io::stdout(), arguments.color);
-        let text = || Format::named(&self.format).map(|format| format.render_with(run, extras, &style)).unwrap_or_default();
-        let send = |message: Message| message.send().context("standard output cannot be written to");
-        match &self.request {
-            None => print(&text())?,
-            Some(Request::Tests(_) | Request::Serve) => send(Message::Report(text()))?,
-            Some(Request::Compare(_)) => send(Message::Finished { results: session.results(&run.verdict), reason: run.exit().reason })?,
-        }
-        for report in &self.reports {
-            report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
-        }
-        Ok(())
     }
 }

@@ -3,14 +3,14 @@
 use super::{diff::Diff, digest::digest, request::Request, version::Version};
 use crate::{
     base::trust::Trust,
-    config_file::{Config, local_command, paths_of_command},
+    config_file::{Config, paths_of_command},
     manifest::{
         Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
         inputs::{InputGraph, Inputs},
         inventory::{Candidate, Kind, Survey},
         mentions_redis, neighbourhood, normal,
     },
-    plan::spec::System,
+    plan::spec::{Property, System},
     scenario::{case::Subject, problem::Problem, runbook::Document, selection::Selection},
 };
 use std::{
@@ -204,19 +204,22 @@ fn survey(version: &Version, paths: &[PathBuf], is_whole: bool, options: &LoadOp
 
 /// Admits the shell scripts of a system of the base.
 fn record_scripts(system: &System, trust: &Trust) {
-    let steps = || {
-        system
-            .documents
-            .iter()
-            .flat_map(|document| &document.guarantees)
-            .flat_map(|rule| &rule.scenarios)
-            .flat_map(|scenario| &scenario.steps)
-    };
-    let mut scripts: Vec<String> =
-        steps().filter(|step| step.value.starts_with("the document's ")).filter_map(|step| step.docstring.clone()).collect();
-    scripts.extend(steps().map(|step| step.value.clone()).filter(|text| local_command(text).is_some()));
-    trust.record_named(steps().flat_map(|step| paths_of_command(&step.value)).collect());
-    if steps().any(|step| step.value.starts_with("the runbook's ") || step.value == "Redis has a certificate") {
+    let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
+    let mut steps = guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
+    let mut scripts = Vec::new();
+    let mut paths = BTreeSet::new();
+    for step in steps.clone() {
+        if Property::RunsDocString.is_of(step) {
+            scripts.extend(step.docstring.clone());
+        }
+        if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
+            // The whole step is admitted, with its repetitions.
+            scripts.push(step.value.clone());
+            paths.extend(paths_of_command(command));
+        }
+    }
+    trust.record_named(paths);
+    if steps.any(|step| Property::RunsRunbook.is_of(step)) {
         let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());
         scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));
     }

@@ -13,7 +13,7 @@ use crate::{
         inventory::{Candidate, Kind},
         pointer,
     },
-    plan::spec::{Document, Guarantee, Scenario, System, role},
+    plan::spec::{Document, Guarantee, Scenario, System},
     survival::run::peers,
 };
 use std::{
@@ -80,11 +80,10 @@ fn line<'p>(place: &'p Place, version: &Version) -> (&'p Path, u64, u64) {
 fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &Version) -> String {
     let of_scenario = |scenario: &Arc<Scenario>| {
         let Scenario { name, place, steps, tags } = scenario.as_ref();
-        // The span of an expanded step depends on what else the process has read.
-        let steps = steps.iter().map(|step| {
-            let lines = scenario.lines(step);
+        let steps = steps.with_roles().enumerate().map(|(index, (step, role))| {
+            let lines = scenario.lines(index);
             let lines: Vec<_> = lines.iter().map(|written| (written.step(), line(&written.place, version))).collect();
-            digest((lines, role(step), step.ty, &step.value, &step.docstring, step.table.as_ref().map(|table| &table.rows)))
+            digest((lines, role, step.ty, &step.value, &step.docstring, step.table.as_ref().map(|table| &table.rows)))
         });
         digest((name, line(place, version), steps.collect::<Vec<_>>(), tags))
     };

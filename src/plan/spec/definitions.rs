@@ -71,7 +71,7 @@ pub(super) fn is_definition(scenario: &gherkin::Scenario) -> bool {
     scenario.tags.iter().any(|tag| tag == STEP)
 }
 
-fn keyword(ty: StepType) -> &'static str {
+pub(crate) fn keyword(ty: StepType) -> &'static str {
     match ty {
         StepType::Given => "Given",
         StepType::When => "When",

@@ -1,27 +1,25 @@
 //! Replaces each use of a definition by its steps, and remembers the lines that a step comes from.
 
 use super::{
-    Scenario, SpecError,
+    Property, Scenario, SpecError,
     definitions::{Definition, built_in},
     place_in,
 };
 use crate::manifest::Place;
-use cucumber::gherkin::{Span, Step, StepType};
+use cucumber::gherkin::{Step, StepType};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
+    ops::{Deref, Range},
     path::PathBuf,
-    sync::{Arc, PoisonError, RwLock},
+    slice,
+    sync::Arc,
 };
 
 /// What the definitions of one scenario may add to it.
 const MOST_STEPS: usize = 500;
 const MOST_BYTES: usize = 1 << 20;
 const DEEPEST: usize = 20;
-
-/// `Step` and `Scenario` have a released shape. So the span of an expanded step is an index into this table, and ends at [`EXPANDED`].
-static ORIGINS: RwLock<Vec<Origin>> = RwLock::new(Vec::new());
-const EXPANDED: usize = usize::MAX;
 
 /// A step as it stands in a file, with the values of its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,35 +46,99 @@ impl fmt::Display for Line {
     }
 }
 
-#[derive(Clone)]
+/// Where a step of a definition comes from.
+#[derive(Clone, Debug)]
 struct Origin {
     lines: Vec<Line>,
     role: StepType,
 }
 
-fn origin(step: &Step) -> Option<Origin> {
-    ORIGINS.read().unwrap_or_else(PoisonError::into_inner).get(step.span.start).filter(|_| step.span.end == EXPANDED).cloned()
+/// The steps of a scenario, with each use of a definition replaced by its steps. It reads like a `Vec` of them.
+#[derive(Clone, Debug, Default)]
+pub struct StepList {
+    steps: Vec<Step>,
+    /// One for each step; `None` if the scenario itself has the step.
+    origins: Vec<Option<Origin>>,
 }
 
-/// What a step is for in its scenario. All steps below a `Given` are preconditions, and none below a `When` is a check of the guarantee.
-pub(crate) fn role(step: &Step) -> StepType {
-    origin(step).map_or(step.ty, |origin| origin.role)
+impl StepList {
+    /// What a step is for in its scenario. All steps below a `Given` are preconditions, and none below a `When` is a check of the guarantee.
+    pub(crate) fn role(&self, index: usize) -> StepType {
+        self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
+    }
+
+    /// Each step with its [`Self::role`].
+    pub(crate) fn with_roles(&self) -> impl DoubleEndedIterator<Item = (&Step, StepType)> + ExactSizeIterator {
+        self.steps.iter().enumerate().map(|(index, step)| (step, self.role(index)))
+    }
+
+    /// Whether any step has the property.
+    pub(crate) fn have(&self, property: Property) -> bool {
+        self.steps.iter().any(|step| property.is_of(step))
+    }
+
+    /// The first argument of each step that has the property.
+    pub(crate) fn arguments(&self, property: Property) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(move |step| property.first_argument(step))
+    }
+
+    pub(crate) fn insert(&mut self, index: usize, other: Self) {
+        self.steps.splice(index..index, other.steps);
+        self.origins.splice(index..index, other.origins);
+    }
+
+    pub(crate) fn remove(&mut self, range: Range<usize>) {
+        self.steps.drain(range.clone());
+        self.origins.drain(range);
+    }
+}
+
+impl From<Vec<Step>> for StepList {
+    fn from(steps: Vec<Step>) -> Self {
+        Self { origins: vec![None; steps.len()], steps }
+    }
+}
+
+impl FromIterator<Step> for StepList {
+    fn from_iter<I: IntoIterator<Item = Step>>(steps: I) -> Self {
+        Vec::from_iter(steps).into()
+    }
+}
+
+impl Deref for StepList {
+    type Target = Vec<Step>;
+
+    fn deref(&self) -> &Vec<Step> {
+        &self.steps
+    }
+}
+
+impl<'s> IntoIterator for &'s StepList {
+    type IntoIter = slice::Iter<'s, Step>;
+    type Item = &'s Step;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.steps.iter()
+    }
 }
 
 impl Scenario {
-    /// The line of the scenario, then that of each definition down to the step. Built-in definitions add none.
-    pub(crate) fn lines(&self, step: &Step) -> Vec<Line> {
-        origin(step).map_or_else(|| vec![Line::of(step, &self.place.file)], |origin| origin.lines)
+    /// The line of the scenario, then that of each definition down to the step with this index. Built-in definitions add none.
+    pub(crate) fn lines(&self, index: usize) -> Vec<Line> {
+        match &self.steps.origins[index] {
+            Some(origin) => origin.lines.clone(),
+            None => vec![Line::of(&self.steps[index], &self.place.file)],
+        }
     }
 
-    /// The step as the scenario has it, with its keyword.
-    pub(crate) fn written(&self, step: &Step) -> String {
-        self.lines(step)[0].step()
+    /// The step with this index as the scenario has it, with its keyword.
+    pub(crate) fn written(&self, index: usize) -> String {
+        self.lines(index)[0].step()
     }
 
     /// Whether the step with this index comes from the same line of the scenario as the one before it.
     pub(crate) fn continues(&self, index: usize) -> bool {
-        matches!(&self.steps[..=index], [.., previous, step] if step.span.end == EXPANDED && step.position == previous.position)
+        self.steps.origins[index].is_some() && matches!(&self.steps[..=index], [.., previous, step] if step.position == previous.position)
     }
 }
 
@@ -85,19 +147,19 @@ pub(crate) fn expand<'s>(
     steps: impl IntoIterator<Item = &'s Step>,
     file: &Arc<PathBuf>,
     own: &[Definition],
-) -> Result<Vec<Step>, SpecError> {
-    let mut expansion = Expansion { own, plain: Vec::new(), open: Vec::new(), steps: 0, bytes: 0 };
+) -> Result<StepList, SpecError> {
+    let mut expansion = Expansion { own, plain: StepList::default(), open: Vec::new(), steps: 0, bytes: 0 };
     for step in steps {
         let first = expansion.plain.len();
         expansion.add(step.clone(), Origin { lines: vec![Line::of(step, file)], role: step.ty }, false)?;
-        expansion.plain[first..].iter_mut().for_each(|plain| plain.position = step.position);
+        expansion.plain.steps[first..].iter_mut().for_each(|plain| plain.position = step.position);
     }
     Ok(expansion.plain)
 }
 
 struct Expansion<'d> {
     own: &'d [Definition],
-    plain: Vec<Step>,
+    plain: StepList,
     /// The definitions that the present step is in.
     open: Vec<&'d Definition>,
     /// What definitions have added so far.
@@ -126,8 +188,8 @@ impl Expansion<'_> {
             [] => built_in().iter().find(|definition| definition.matches(&step)),
         };
         let Some(definition) = definition else {
-            let span = if self.open.is_empty() { step.span } else { record(origin) };
-            self.plain.push(Step { span, ..step });
+            self.plain.steps.push(step);
+            self.plain.origins.push((!self.open.is_empty()).then_some(origin));
             return Ok(());
         };
         if let Some(first) = self.open.iter().position(|open| std::ptr::eq(*open, definition)) {
@@ -160,10 +222,4 @@ impl Expansion<'_> {
         self.open.pop();
         Ok(())
     }
-}
-
-fn record(origin: Origin) -> Span {
-    let mut origins = ORIGINS.write().unwrap_or_else(PoisonError::into_inner);
-    origins.push(origin);
-    Span { start: origins.len() - 1, end: EXPANDED }
 }

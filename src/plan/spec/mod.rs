@@ -7,6 +7,7 @@ pub(crate) mod definitions;
 mod expansion;
 mod files;
 mod markdown;
+mod properties;
 mod system;
 mod tags;
 
@@ -18,8 +19,10 @@ use cucumber::{
     gherkin::{self, GherkinEnv},
 };
 use definitions::{Definition, is_definition};
-pub(crate) use expansion::{Line, expand, role};
+pub use expansion::StepList;
+pub(crate) use expansion::{Line, expand};
 pub(crate) use markdown::{Markdown, Section};
+pub(crate) use properties::{Declaration, Property, Wording, declare};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -64,7 +67,7 @@ pub struct Scenario {
     /// File and line.
     pub place: Place,
     /// Background first, and each use of a definition replaced by its steps. Only the stand-in for the scenarios of a draft has none.
-    pub steps: Vec<gherkin::Step>,
+    pub steps: StepList,
     /// Tags of scenario, Rule and feature, without `@`.
     pub tags: Vec<String>,
 }
@@ -204,17 +207,25 @@ impl Document {
             for scenario in &rule.scenarios {
                 let mut steps = expand(&background, &file, own)?;
                 let own_steps = expand(&scenario.steps, &file, own)?;
-                if !own_steps.iter().any(|step| role(step) == gherkin::StepType::Then && step.value != "the rest is only recommended") {
+                if !own_steps
+                    .with_roles()
+                    .any(|(step, role)| role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step))
+                {
                     let problem =
                         format!("the scenario {:?} has no Then that checks something: whatever happens, it would pass", scenario.name);
                     return Err(SpecError::Form { place: place(scenario.position), problem });
                 }
-                steps.extend(own_steps);
+                steps.insert(steps.len(), own_steps);
                 let tags = [&tags[..], &scenario.tags].concat();
                 scenarios.push(Arc::new(Scenario { name: scenario.name.clone(), place: place(scenario.position), steps, tags }));
             }
             if scenarios.is_empty() {
-                scenarios.push(Arc::new(Scenario { name: "none yet".into(), place: place(rule.position), steps: Vec::new(), tags }));
+                scenarios.push(Arc::new(Scenario {
+                    name: "none yet".into(),
+                    place: place(rule.position),
+                    steps: StepList::default(),
+                    tags,
+                }));
             }
             guarantees.push(Guarantee {
                 id: id.clone(),
@@ -320,11 +331,11 @@ mod tests {
         let definitions = "Scenario: a <x>\nWhen the Redis pod is killed\nThen b \"<x>\"\nScenario: b \"<y>\"\nThen it is <y>";
         let document = with_definitions(definitions, "Given a 1\nWhen a 2\nThen a 3\nAnd plain").expect("a feature");
         let scenario = &document.guarantees[0].scenarios[0];
-        let seen: Vec<_> = scenario.steps.iter().map(|step| (step.value.as_str(), step.ty, role(step))).collect();
+        let seen: Vec<_> = scenario.steps.with_roles().map(|(step, role)| (step.value.as_str(), step.ty, role)).collect();
         let kill = |role| ("Redis is killed", When, role);
         let uses = [kill(Given), ("it is 1", Then, Given), kill(When), ("it is 2", Then, When), kill(When), ("it is 3", Then, Then)];
         assert_eq!(seen, [&uses[..], &[("plain", Then, Then)]].concat());
-        let lines = |index: usize| scenario.lines(&scenario.steps[index]).iter().map(|line| line.place.line).collect::<Vec<_>>();
+        let lines = |index: usize| scenario.lines(index).iter().map(|line| line.place.line).collect::<Vec<_>>();
         assert_eq!([0, 3, 6].map(lines), [vec![12, 4], vec![13, 5, 8], vec![15]]);
         assert_eq!((0..7).filter(|index| scenario.continues(*index)).collect::<Vec<_>>(), [1, 3, 5]);
     }

@@ -3,8 +3,9 @@
 use super::{Case, sharing::PODS_OF_AN_EVENT};
 use crate::{
     manifest::{Container, ManifestSet, Quantity, Workload},
-    plan::spec::role,
+    plan::spec::Property,
     targets::FEW_WORKERS,
+    verdicts::survival::Event,
 };
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
@@ -13,23 +14,26 @@ use std::collections::BTreeSet;
 const PODS_ON_FEW_NODES: usize = 8;
 /// What a small deployment may request for each of its Redis and Sentinel pods: millicores, and bytes.
 const SMALL_REQUESTS: [u64; 2] = [450, 3 << 29];
-/// Words of the steps that count nodes or take them away.
-const OF_NODES: [&str; 1] = ["node"];
-/// Words of the steps that may start more pods than the manifests have. Built-in features state the nodes that they need for that.
-const OF_MORE_PODS: [&str; 5] = ["procedure", "commands are run", "is run on this machine", "scaled", "variant"];
 
 impl Case {
     /// Whether it only reads the manifests.
     pub(super) fn reads_only_files(&self) -> bool {
-        let mut others = self.scenario.steps.iter().filter(|step| role(step) != StepType::Then);
-        others.all(|step| ["the manifests", "the rest is only recommended"].contains(&step.value.as_str()))
+        self.scenario.steps.with_roles().all(|(step, role)| role == StepType::Then || Property::OnlyReads.is_of(step))
+    }
+
+    /// Whether a step needs more nodes than the manifests show.
+    fn asks_for_nodes(&self) -> bool {
+        let steps = &self.scenario.steps;
+        let ends_of_events = steps.arguments(Property::InjectsEndOfEvent).filter_map(|name| name.parse::<Event>().ok());
+        let hits_a_node = self.injected().chain(ends_of_events).any(|event| event.traits().hits_node);
+        // Built-in features state the nodes that they need for more pods. A team is not asked to.
+        let may_grow = steps.have(Property::MayAddPods) && !self.is_built_in();
+        steps.have(Property::NeedsNodes) || hits_a_node || may_grow
     }
 
     /// Whether it has the same room on few nodes as on all, also beside other small cases.
     pub(super) async fn is_small(&self) -> bool {
-        let of_more_pods = if self.is_built_in() { &[][..] } else { &OF_MORE_PODS };
-        let mut actions = self.scenario.steps.iter().filter(|step| role(step) != StepType::Then);
-        if actions.any(|step| OF_NODES.iter().chain(of_more_pods).any(|words| step.value.contains(words))) {
+        if self.asks_for_nodes() {
             return false;
         }
         if self.mutant.is_some() || self.subject.old().await.is_some() || self.subject.redis().await.is_empty() {

@@ -1,7 +1,7 @@
 //! Guesses how long a case takes on a cluster, from its tags, its steps and its manifests. It reads nothing of the machine.
 
-use super::{Case, starts_redis};
-use crate::{base::time::duration, plan::spec::role, survival::events::Replacement, targets::Manner};
+use super::Case;
+use crate::{base::time::duration, plan::spec::Property, survival::events::Replacement, targets::Manner};
 use cucumber::gherkin::{Step, StepType};
 use std::time::Duration;
 
@@ -24,9 +24,9 @@ const LONGEST_WAIT: Duration = Duration::from_hours(24);
 pub(crate) async fn expected_time(case: &Case) -> Duration {
     let steps = &case.scenario.steps;
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let actions = count(steps.iter().filter(|step| role(step) == StepType::When).count());
+    let actions = count(steps.with_roles().filter(|(_, role)| *role == StepType::When).count());
     let pods = POD * count(case.subject.weight().await);
-    let deploys = actions > 0 || steps.iter().any(|step| starts_redis(&step.value));
+    let deploys = actions > 0 || steps.have(Property::StartsRedis);
     let start = match case.manner() {
         Manner::Disturbs => START + pods + NODES,
         Manner::Changes if deploys => START + pods,
@@ -41,7 +41,8 @@ pub(crate) async fn expected_time(case: &Case) -> Duration {
 
 /// The time that a step says it lasts. A limit such as `within 60 seconds` is none.
 fn stated_wait(step: &Step) -> Option<Duration> {
-    let time = step.value.strip_suffix(" have passed").or_else(|| Some(step.value.rsplit_once(" for ")?.1))?;
+    // The `{wait}` of a check includes its preposition.
+    let time = Property::Lasts.last_argument(step)?.trim_start_matches(" for ");
     Some(duration(time).ok()?.min(LONGEST_WAIT))
 }
 
@@ -79,7 +80,10 @@ mod tests {
         let mut times = Vec::new();
         for (tag, steps) in rising {
             let case = Case::sample("a", &[tag]);
-            times.push(expected_time(&Case { scenario: Arc::new(Scenario { steps, ..case.scenario.as_ref().clone() }), ..case }).await);
+            times.push(
+                expected_time(&Case { scenario: Arc::new(Scenario { steps: steps.into(), ..case.scenario.as_ref().clone() }), ..case })
+                    .await,
+            );
         }
         assert!(times.is_sorted_by(|one, next| one < next), "{times:?}");
     }

@@ -9,7 +9,11 @@ mod subject;
 
 use crate::{
     manifest::{Object, Roles},
-    plan::{built_in::BuiltIn, mutants::Mutant, spec::Scenario},
+    plan::{
+        built_in::BuiltIn,
+        mutants::Mutant,
+        spec::{Property, Scenario},
+    },
     report::evidence::slug,
     survival::{events::Needs, run::unmet_need},
     targets::{Target, TargetError, image::Replacement},
@@ -24,11 +28,6 @@ pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};
 pub use subject::{Rendered, Subject, Variant};
-
-/// Whether a step starts Redis.
-pub(crate) fn starts_redis(step: &str) -> bool {
-    step.starts_with("Redis runs") || step.starts_with("Redis ") && step.ends_with(" runs")
-}
 
 /// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.
 pub(crate) const DEPLOYS: &str = "deploys";
@@ -216,18 +215,18 @@ impl Case {
 
     /// Whether the scenario deploys one Redis with what it needs, and not the whole system.
     pub(crate) fn tests_one_redis(&self) -> bool {
-        self.scenario.steps.iter().any(|step| step.value == "Redis runs with only what it needs")
+        self.scenario.steps.have(Property::DeploysOneRedis)
     }
 
     /// Whether the first thing that the scenario does is to start Redis.
     pub(crate) fn begins_with_start(&self) -> bool {
-        let first = self.scenario.steps.iter().map(|step| step.value.as_str()).find(|text| *text != "the rest is only recommended");
-        first.is_some_and(starts_redis)
+        let first = self.scenario.steps.iter().find(|step| !Property::BeginsRecommendations.is_of(step));
+        first.is_some_and(|step| Property::StartsRedis.is_of(step))
     }
 
     /// Whether the scenario starts the applications of its Redis.
     pub(crate) fn runs_applications(&self) -> bool {
-        self.scenario.steps.iter().any(|step| step.value == "its applications run")
+        self.scenario.steps.have(Property::StartsApplications)
     }
 
     /// Whether it is a generic scenario about applications, and its Redis has none that may run.
@@ -244,7 +243,7 @@ impl Case {
 
     /// The events that its steps inject.
     pub(crate) fn injected(&self) -> impl Iterator<Item = survival::Event> {
-        self.scenario.steps.iter().filter_map(|step| step.value.strip_suffix(" happens to it")?.trim_matches(['"', '\'']).parse().ok())
+        self.scenario.steps.arguments(Property::InjectsEvent).filter_map(|name| name.parse().ok())
     }
 
     /// Whether the scenario has that tag.

@@ -3,6 +3,7 @@
 use super::{Case, Provider, expected_time};
 use crate::{
     manifest::Object,
+    plan::spec::Property,
     survival::events::Replacement,
     targets::{Applied, Manner, Target, TargetError},
 };
@@ -25,21 +26,13 @@ pub const SHARED: &str = "shared";
 pub(crate) const WAITS: &str = "waits";
 /// So many pods of an event count as one: without applications and exporters, they mostly wait for their probes.
 pub(super) const PODS_OF_AN_EVENT: usize = 3;
-/// Words of the steps that need the cluster for themselves, also without the tag.
-const DISTURBING: [&str; 5] = [
-    "the node of ",
-    "the nodes that run Redis ",
-    "the whole cluster is stopped",
-    "a cluster without a default storage class",
-    " nodes are schedulable",
-];
 
 impl Case {
-    /// What its scenario may do, as the tags say.
+    /// What its scenario may do, as its tags and its steps say.
     #[must_use]
     pub fn manner(&self) -> Manner {
-        let hits_a_node = self.scenario.steps.iter().any(|step| DISTURBING.iter().any(|words| step.value.contains(words)));
-        if self.is_tagged(DISRUPTIVE) || hits_a_node || self.injected().any(|event| event.spec().disruptive) {
+        let has_disturbing_step = self.scenario.steps.have(Property::DisturbsCluster);
+        if self.is_tagged(DISRUPTIVE) || has_disturbing_step || self.injected().any(|event| event.spec().disruptive) {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {
             Manner::Looks
@@ -242,7 +235,7 @@ impl Case {
             feature: "A document".into(),
             guarantee: "A-1".into(),
             promise: "A promise".into(),
-            scenario: Arc::new(Scenario { name: scenario.into(), place: Place::default(), steps: Vec::new(), tags }),
+            scenario: Arc::new(Scenario { name: scenario.into(), place: Place::default(), steps: Vec::new().into(), tags }),
             redis: None,
             mutant: None,
             repetition: 1,

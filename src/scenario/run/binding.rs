@@ -10,39 +10,45 @@ use crate::{
     },
     scenario::{
         case::Case,
-        steps::{World, inspect, nearest, own::mistakes},
+        steps::{BoundStep, inspect, nearest, own::mistakes},
     },
     verdicts::Outcome,
 };
-use cucumber::{
-    gherkin::{Step, StepType},
-    step::{Collection, WithContext},
-};
+use cucumber::gherkin::{Step, StepType};
 
 /// The function of each step, or an outcome that names every step that cannot run.
-pub(super) fn bind<'f>(case: &Case, functions: &'f Collection<World>) -> Result<Vec<WithContext<'f, World>>, Outcome> {
+pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
     let scenario = &case.scenario;
     let bound: Vec<_> =
-        scenario.steps.iter().map_while(|step| functions.find(step).ok().flatten().filter(|_| inspect(step).is_ok())).collect();
-    let Some(first) = scenario.steps.get(bound.len()) else { return Ok(bound) };
+        scenario.steps.iter().map_while(|step| BoundStep::of(step).ok().flatten().filter(|_| inspect(step).is_ok())).collect();
+    let first_unbound = bound.len();
+    if first_unbound == scenario.steps.len() {
+        return Ok(bound);
+    }
     let message = match definitions::of(&case.subject.system.documents) {
-        Ok(own) => {
-            let fault =
-                |step| Some(described(&scenario.lines(step), &needed_objects(step, functions, case.subject.config.built_ins, &own).err()?));
-            let faults: Vec<String> = scenario.steps.iter().filter_map(fault).collect();
-            format!("{}\n`redis-conformance steps` lists the steps", faults.join("\n"))
-        }
-        Err(error) => format!("{}: this step cannot run, and the features have changed: {error}", scenario.lines(first)[0]),
+        Ok(own) => format!("{}\n`redis-conformance steps` lists the steps", faults(case, &own).join("\n")),
+        Err(error) => format!("{}: this step cannot run, and the features have changed: {error}", scenario.lines(first_unbound)[0]),
     };
-    Err(Outcome::Broken { step: scenario.written(first), message })
+    Err(Outcome::Broken { step: scenario.written(first_unbound), message })
+}
+
+/// A message for each step that cannot run.
+fn faults(case: &Case, own: &[Definition]) -> Vec<String> {
+    let mut faults = Vec::new();
+    for (index, step) in case.scenario.steps.iter().enumerate() {
+        if let Err(problem) = needed_objects(step, case.subject.config.built_ins, own) {
+            faults.push(described(&case.scenario.lines(index), &problem));
+        }
+    }
+    faults
 }
 
 /// The kind and name of each object that a step needs, or why it cannot run.
 pub(super) type Needs = Result<Vec<(&'static str, String)>, String>;
 
 /// The hint for an undefined step may be one of the team's `own`.
-pub(super) fn needed_objects(step: &Step, functions: &Collection<World>, built_ins: BuiltIns, own: &[Definition]) -> Needs {
-    match functions.find(step) {
+pub(super) fn needed_objects(step: &Step, built_ins: BuiltIns, own: &[Definition]) -> Needs {
+    match BoundStep::of(step) {
         Ok(Some(_)) => inspect(step),
         Ok(None) => Err(format!("this step is undefined; did you mean `{}`?", nearest(step, built_ins, own))),
         Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
@@ -68,12 +74,11 @@ pub(crate) fn hiding_definitions(system: &System) -> Result<Vec<SpecError>, Spec
     }
     let mut uses: Vec<Line> = own.iter().map(|definition| Line::of(&definition.sample(), &definition.place.file)).collect();
     for scenario in system.documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios) {
-        uses.extend(scenario.steps.iter().flat_map(|step| scenario.lines(step).into_iter().rev().skip(1)));
+        uses.extend((0..scenario.steps.len()).flat_map(|index| scenario.lines(index).into_iter().rev().skip(1)));
     }
-    let functions = World::collection();
     let is_built_in = |line: &&Line| {
         let step = |ty| Step::builder().keyword(String::new()).ty(ty).value(line.text.clone()).build();
-        [StepType::Given, StepType::When, StepType::Then].into_iter().any(|ty| !matches!(functions.find(&step(ty)), Ok(None)))
+        [StepType::Given, StepType::When, StepType::Then].into_iter().any(|ty| !matches!(BoundStep::of(&step(ty)), Ok(None)))
     };
     let error = |definition: &Definition| {
         let Line { text, place, .. } = uses.iter().filter(|line| definition.pattern.is_match(&line.text)).find(is_built_in)?;

@@ -2,18 +2,19 @@
 
 use super::side_checks::Depth;
 use crate::{
-    plan::spec::role,
-    scenario::case::{Case, DEPLOYS, METRICS, starts_redis},
+    plan::spec::Property,
+    scenario::case::{Case, DEPLOYS, METRICS},
     verdicts::{Outcome, ScenarioResult, step_and_message, without_names},
 };
 use cucumber::gherkin::{Step, StepType};
 
-/// The steps that all guarantees start from.
-const BASE: [&str; 3] = ["Redis runs", "the manifests", "the manifests are applied"];
-
 /// Whether the step only reads or deploys the manifests as they are.
 pub(super) fn is_base(step: &Step) -> bool {
-    BASE.contains(&step.value.as_str()) || starts_redis(&step.value) && step.value.ends_with(" runs")
+    Property::TakesManifestsAsWritten.is_of(step)
+}
+
+fn starts_a_variant(step: &Step) -> bool {
+    Property::StartsRedis.is_of(step) && !is_base(step)
 }
 
 /// Marks the results that are blocked. Each result belongs to the case with the same index.
@@ -32,9 +33,9 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
         if case.subject.starts.repaired_faults().iter().any(|fault| result.causes().any(|cause| cause.has_cause_of(fault))) {
             return true;
         }
-        let precondition = last_step(case, result).filter(|step| role(step) == StepType::Given);
+        let precondition = last_step(case, result).filter(|_| ended_in_precondition(case, result));
         // A variant that fails for one guarantee alone is what that guarantee is about.
-        precondition.is_some_and(|step| !step.value.starts_with("Redis runs "))
+        precondition.is_some_and(|step| !starts_a_variant(step))
             || failed().filter(|(_, (_, other))| other.ends_like(result)).any(|(_, (other, its))| {
                 last_step(other, its).is_some_and(is_base) || precondition.is_some() && other.guarantee != case.guarantee
             })
@@ -88,6 +89,10 @@ pub(super) fn last_step<'c>(case: &'c Case, result: &ScenarioResult) -> Option<&
     case.scenario.steps.get(result.last_step?)
 }
 
+pub(super) fn ended_in_precondition(case: &Case, result: &ScenarioResult) -> bool {
+    result.last_step.is_some_and(|index| case.scenario.steps.role(index) == StepType::Given)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,7 +105,7 @@ mod tests {
     fn failed(number: usize, tag: &str, ty: StepType, text: &str, message: &str) -> (Case, ScenarioResult) {
         let case = Case { guarantee: format!("A-{number}"), ..Case::sample("a", &[tag]) };
         let step = Step::builder().keyword(String::new()).ty(ty).value(text.into()).build();
-        let scenario = Arc::new(Scenario { steps: vec![step], ..case.scenario.as_ref().clone() });
+        let scenario = Arc::new(Scenario { steps: vec![step].into(), ..case.scenario.as_ref().clone() });
         let mut result = ScenarioResult::sample(&case.guarantee, Outcome::Failed { step: text.into(), message: message.into() });
         result.steps.push(StepResult { text: text.into(), took: Duration::ZERO });
         result.last_step = Some(0);
@@ -110,7 +115,7 @@ mod tests {
     #[test]
     fn a_derived_variant_is_not_blamed_for_a_fault_of_the_manifests() {
         let (cases, mut results): (Vec<_>, Vec<_>) =
-            (0..3).map(|number| failed(number, "", StepType::Given, BASE[0], "0 of 3 ready")).unzip();
+            (0..3).map(|number| failed(number, "", StepType::Given, "Redis runs", "0 of 3 ready")).unzip();
         results[1].outcome = Outcome::Skipped { reason: "the variant does not work; 0 of 5 ready".into() };
         results[2].outcome = Outcome::Skipped { reason: "the variant does not work; no certificate".into() };
         mark(&cases, &mut results);
@@ -119,7 +124,8 @@ mod tests {
 
     #[test]
     fn a_failed_deployment_is_no_ignored_recommendation() {
-        let steps = [(1, BASE[0]), (1, "Redis runs with a base64 password"), (1, "the manifests"), (2, "Redis runs with these settings")];
+        let steps =
+            [(1, "Redis runs"), (1, "Redis runs with a base64 password"), (1, "the manifests"), (2, "Redis runs with these settings")];
         let (cases, mut results): (Vec<_>, Vec<_>) =
             steps.into_iter().map(|(id, step)| failed(id, "", StepType::Given, step, "no pod")).unzip();
         for result in &mut results[1..] {
@@ -134,13 +140,13 @@ mod tests {
     #[test]
     fn a_fault_blocks_the_guarantees_that_are_not_about_it() {
         let rows = [
-            ("", StepType::Given, BASE[0], "0 of 3 ready", true),
-            (DEPLOYS, StepType::Given, BASE[0], "0 of 3 ready", false),
+            ("", StepType::Given, "Redis runs", "0 of 3 ready", true),
+            (DEPLOYS, StepType::Given, "Redis runs", "0 of 3 ready", false),
             ("", StepType::Then, "Redis is ready", "0 of 5 ready", true),
-            ("", StepType::Given, "Redis runs from the variant", "no certificate", false),
+            ("", StepType::Given, "Redis runs from the variant 'tls'", "no certificate", false),
             ("", StepType::Given, "a tenant is registered", "refused", true),
             ("", StepType::Given, "one Redis is master and 2 follow it", "not in sync", true),
-            ("", StepType::When, BASE[2], "no such file", true),
+            ("", StepType::When, "the manifests are applied", "no such file", true),
             ("", StepType::When, "a tenant is registered", "refused", false),
             ("", StepType::Then, "every write is there", "lost", false),
             ("", StepType::Then, "every write is there", "lost", false),

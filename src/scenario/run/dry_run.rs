@@ -1,32 +1,23 @@
 //! Finds the mistakes in features that show without running anything.
 
-use super::{
-    binding::{Needs, described, hiding_definitions, needed_objects},
-    blocking::is_base,
-};
+use super::binding::{Needs, described, hiding_definitions, needed_objects};
 use crate::{
     base::redact::Redactor,
     manifest::{ManifestSet, Place},
     plan::spec::{
-        Coverage, Line, SpecError,
+        Coverage, Line, Property, SpecError,
         definitions::{self, Definition},
     },
     scenario::{
         case::{Case, Subject, Variant},
-        steps::{World, resolve, stage::variants::derivable},
+        steps::{resolve, stage::variants::derivable},
     },
 };
-use cucumber::{
-    gherkin::{Step, StepType},
-    step::Collection,
-};
+use cucumber::gherkin::{Step, StepType};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
 };
-
-/// Steps with these words may apply objects that no manifest has.
-const APPLY_MORE: [&str; 3] = ["the runbook's ", "the document's ", " is added from "];
 
 /// The mistakes in these cases of one subject, in the order of their lines. Each message begins with its file and line.
 ///
@@ -34,14 +25,7 @@ const APPLY_MORE: [&str; 3] = ["the runbook's ", "the document's ", " is added f
 /// The features cannot be read again.
 pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Coverage) -> Result<Vec<String>, SpecError> {
     let own = definitions::of(&subject.system.documents)?;
-    let mut run = DryRun {
-        subject,
-        own: &own,
-        functions: World::collection(),
-        known: HashMap::new(),
-        redactor: Redactor::default(),
-        found: BTreeMap::new(),
-    };
+    let mut run = DryRun { subject, own: &own, known: HashMap::new(), redactor: Redactor::default(), found: BTreeMap::new() };
     let set = match subject.manifests().await {
         Ok(set) => Some(set),
         Err(error) => {
@@ -78,7 +62,6 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
 struct DryRun<'a> {
     subject: &'a Subject,
     own: &'a [Definition],
-    functions: Collection<World>,
     /// The search for the nearest step is slow, and a mistake is often copied.
     known: HashMap<(StepType, String), Needs>,
     redactor: Redactor,
@@ -99,9 +82,9 @@ impl DryRun<'_> {
     /// Follows the manifests that the steps speak of. Where they are not known, no object counts as missing.
     async fn scenario(&mut self, case: &Case, own_set: Option<&Arc<ManifestSet>>) {
         let (mut set, mut has_more) = (own_set.cloned(), false);
-        for step in &case.scenario.steps {
-            let lines = case.scenario.lines(step);
-            if is_base(step) {
+        for (index, step) in case.scenario.steps.iter().enumerate() {
+            let lines = case.scenario.lines(index);
+            if Property::TakesManifestsAsWritten.is_of(step) {
                 set = own_set.cloned();
             }
             for (kind, name) in self.objects_of(step, &lines) {
@@ -116,13 +99,13 @@ impl DryRun<'_> {
                     self.add_step(&lines, &missing.to_string());
                 }
             }
-            has_more |= APPLY_MORE.iter().any(|words| step.value.contains(words));
+            has_more |= Property::MayAddObjects.is_of(step);
         }
     }
 
     /// The kind and name of each object that a step needs. A step that cannot run is recorded, and needs none.
     fn objects_of(&mut self, step: &Step, lines: &[Line]) -> Vec<(&'static str, String)> {
-        let find = || needed_objects(step, &self.functions, self.subject.config.built_ins, self.own);
+        let find = || needed_objects(step, self.subject.config.built_ins, self.own);
         let objects = self.known.entry((step.ty, step.value.clone())).or_insert_with(find).clone();
         objects.inspect_err(|problem| self.add_step(lines, problem)).unwrap_or_default()
     }

@@ -1,37 +1,41 @@
 //! Judges what the files decide, although Redis did not start.
 
-use super::record;
+use super::{end::End, steps::explain};
 use crate::{
-    plan::spec::role,
+    plan::spec::Scenario,
     rules,
     scenario::{
         case::Case,
-        steps::{Failure, World, fix_of_step},
+        steps::{BoundStep, Failure, World},
     },
-    verdicts::{Outcome, StepResult, step_and_message},
+    verdicts::{Outcome, step_and_message},
 };
-use cucumber::{gherkin::StepType, step::Collection};
-use futures::FutureExt as _;
-use std::{panic::AssertUnwindSafe, time::Duration};
-
-/// How the steps of a scenario ended, and those that began.
-type Ended = (Outcome, Vec<StepResult>, Option<Failure>);
+use cucumber::gherkin::StepType;
+use std::time::Duration;
 
 /// After a failed start, runs the checks that follow it without the target. The first one that the files violate ends the scenario instead.
-pub(super) async fn judge(case: &Case, steps: &Collection<World>, world: &mut World, ended: Ended) -> Ended {
-    let (outcome @ Outcome::Failed { .. }, begun, Some(start)) = &ended else { return ended };
+pub(super) async fn judge(case: &Case, world: &mut World, end: &mut End) {
+    let Some(start) = end.failure.as_ref().filter(|failure| failure.is_violation()) else { return };
     if !world.has_only_files() || case.mutant.is_some() {
-        return ended;
+        return;
     }
-    let (mut begun, failed_start) = (begun.clone(), world.written_step());
+    let failed_start = world.written_step();
     world.read_only_files(true);
-    let violation = first_violation(case, steps, world, &mut begun).await;
+    let violation = first_violation(&case.scenario, failed_start + 1, world).await;
     world.read_only_files(false);
-    let Some((text, violation)) = violation else {
+    let Some((violated, violation)) = violation else {
         world.go_to(failed_start);
-        return ended;
+        return;
     };
-    // This may be the only scenario that saw the start fail.
+    record_failed_start(case, start, &end.outcome);
+    for index in failed_start + 1..=violated {
+        end.record_step(&case.scenario, index, Duration::ZERO);
+    }
+    end.fail_at(&case.scenario, violated, violation);
+}
+
+/// This may be the only scenario that saw the start fail.
+fn record_failed_start(case: &Case, start: &Failure, outcome: &Outcome) {
     let mut errors = start.findings().to_vec();
     if errors.is_empty() {
         let seen = step_and_message(outcome).1.to_owned();
@@ -40,30 +44,20 @@ pub(super) async fn judge(case: &Case, steps: &Collection<World>, world: &mut Wo
     for error in errors {
         case.subject.starts.record_error(error, start.cause().cloned());
     }
-    (violation.clone().at(text), begun, Some(violation))
 }
 
-async fn first_violation(
-    case: &Case,
-    steps: &Collection<World>,
-    world: &mut World,
-    begun: &mut Vec<StepResult>,
-) -> Option<(String, Failure)> {
+/// The index and the failure of the first check that is violated, from the step `first` on.
+async fn first_violation(scenario: &Scenario, first: usize, world: &mut World) -> Option<(usize, Failure)> {
     // Any other step may change what the checks after it are about.
-    let later = case.scenario.steps.iter().enumerate().skip(world.written_step() + 1);
-    for (index, step) in later.take_while(|(_, step)| role(step) == StepType::Then) {
-        let (function, _, location, context) = steps.find(step).ok().flatten()?;
-        let (text, fix) = (case.scenario.written(step), location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default());
-        record(begun, &case.scenario, index, Duration::ZERO);
+    for index in (first..scenario.steps.len()).take_while(|index| scenario.steps.role(*index) == StepType::Then) {
+        let step = BoundStep::of(&scenario.steps[index]).ok().flatten()?;
         world.go_to(index);
-        if AssertUnwindSafe(function(world, context)).catch_unwind().await.is_ok() {
-            continue;
-        }
-        let failure = world.explained(Failure::take()?).or_fixed_by(world.fitting(&fix));
+        let Err(failure) = step.call(world).await else { continue };
+        let failure = explain(world, &step, failure);
         if failure.is_violation()
             && let Err(failure) = world.warn_if_recommended(failure)
         {
-            return Some((text, failure));
+            return Some((index, failure));
         }
     }
     None

@@ -119,7 +119,7 @@ mod tests {
             feature: "A document".into(),
             guarantee: guarantee.into(),
             promise: "A promise".into(),
-            scenario: Arc::new(Scenario { name: "a scenario".into(), place: Place::default(), steps: Vec::new(), tags: Vec::new() }),
+            scenario: Arc::new(Scenario { name: "a scenario".into(), place: Place::default(), steps: Vec::new().into(), tags: Vec::new() }),
             redis: None,
             mutant: None,
             repetition,

@@ -2,14 +2,14 @@
 
 use super::{
     NOTHING_TO_CHANGE,
-    blocking::{is_base, last_step},
+    blocking::{ended_in_precondition, is_base, last_step},
     side_checks::Depth,
 };
 use crate::{
     manifest::{ManifestSet, Roles},
     plan::{
         mutants::{change::Settings, mistakes::Mistake},
-        spec::{Scenario, role},
+        spec::Scenario,
     },
     scenario::case::Case,
     survival::run::peers,
@@ -131,7 +131,7 @@ impl Challenge<'_> {
             steps.push(step("Then", StepType::Then, format!("the setting \"{name}\" of each master is \"{value}\"")));
         }
         let like = &self.cases[0];
-        let scenario = Arc::new(Scenario { name: name.into(), place: like.scenario.place.clone(), steps, tags: Vec::new() });
+        let scenario = Arc::new(Scenario { name: name.into(), place: like.scenario.place.clone(), steps: steps.into(), tags: Vec::new() });
         Case { guarantee: "start".into(), promise: name.into(), scenario, redis: Some(redis), ..like.clone() }
     }
 
@@ -239,7 +239,7 @@ fn fate_of_start(comparisons: &[Comparison], seen: &[Start]) -> Option<MistakeFa
 fn reaction(case: &Case, result: &ScenarioResult) -> Reaction {
     let (step, message) = step_and_message(&result.outcome);
     let reason = result.cause.as_ref().map_or(message, |cause| &cause.text).lines().next().unwrap_or_default().to_owned();
-    let is_precondition = last_step(case, result).is_some_and(|step| role(step) == StepType::Given || is_base(step));
+    let is_precondition = ended_in_precondition(case, result) || last_step(case, result).is_some_and(is_base);
     match &result.outcome {
         Outcome::Passed => Reaction::Holds,
         Outcome::Failed { .. } if is_precondition || result.is_blocked() => Reaction::Blocked { reason },
@@ -292,7 +292,7 @@ mod tests {
         let step = |ty, text: &str| Step::builder().keyword(String::new()).ty(ty).value(text.into()).build();
         let sample = Case::sample("a", &[]);
         let steps = vec![step(StepType::Given, first), step(StepType::Then, "it holds")];
-        Case { guarantee: id.into(), scenario: Arc::new(Scenario { steps, ..sample.scenario.as_ref().clone() }), ..sample }
+        Case { guarantee: id.into(), scenario: Arc::new(Scenario { steps: steps.into(), ..sample.scenario.as_ref().clone() }), ..sample }
     }
 
     /// `failures` has the number of the step at which these fail: `before` and `after` for the starts, `RUN-1` and `READ-1`.

@@ -3,57 +3,49 @@
 //! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a scenario (`docs/decisions/0003-own-executor.md`).
 
 mod answer;
+mod attempt;
 mod binding;
 mod blocking;
+mod case;
 mod dry_run;
+mod end;
 mod files;
 mod keeping;
 mod mistakes;
 mod other_findings;
 mod side_checks;
+mod steps;
 mod tick;
 mod trial;
 
 pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
 use crate::{
-    base::wait::{Waiting, pause, watched},
-    plan::spec::{Scenario, role},
-    report::{
-        Event,
-        evidence::{self, Store},
-    },
-    scenario::{
-        case::order_on,
-        steps::{Circumstance, Failure, Step, World, fix_of_step, within_scenario},
-    },
+    base::wait::Waiting,
+    report::{Event, evidence::Store},
+    scenario::case::order_on,
     survival::traffic::Progress,
-    verdicts::{Cause, Outcome, ScenarioResult, StepResult, finding::Finding},
+    verdicts::{Outcome, ScenarioResult},
 };
+use attempt::Attempt;
 pub(crate) use binding::hiding_definitions;
-use cucumber::{gherkin::StepType, step::Collection};
 pub(crate) use dry_run::dry_run;
-use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
 pub(crate) use mistakes::Challenge;
 pub(crate) use other_findings::add_other_findings;
 pub(crate) use side_checks::mark_untried;
 use std::{
-    any::Any,
     collections::VecDeque,
     convert::Infallible,
-    panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
 };
-use tick::Tick;
 use tokio::sync::{mpsc::UnboundedSender, watch};
 use tokio_util::sync::CancellationToken;
 pub use trial::{NOTHING_TO_CHANGE, Trial};
 
 /// The shortest time between two reports of what clients wrote.
 const OFTEN: Duration = Duration::from_millis(100);
-/// How long an interrupted scenario may collect its evidence.
-const LAST_EVIDENCE: Duration = Duration::from_millis(500);
 
 /// Takes the index of a case and its result.
 pub(crate) type OnResult<'a> = &'a mut dyn FnMut(usize, &ScenarioResult);
@@ -76,15 +68,6 @@ pub struct Runner {
     pub calm: Duration,
 }
 
-/// One run of a case. A case runs again without an exporter that crashes, on a repaired copy, and once after a stall.
-#[derive(Clone)]
-struct Attempt {
-    index: usize,
-    number: usize,
-    /// Why an earlier attempt gave no verdict.
-    stalled: Option<String>,
-}
-
 impl Runner {
     /// Runs all cases, those first that keep others waiting, and gives their results in the order of the cases.
     /// `finished` gets each result as it comes.
@@ -92,7 +75,7 @@ impl Runner {
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
     pub(crate) async fn run_reporting(&self, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
         let mut results = Vec::with_capacity(cases.len());
-        let mut open: Vec<Attempt> = (0..cases.len()).map(|index| Attempt { index, number: 1, stalled: None }).collect();
+        let mut open: Vec<Attempt> = (0..cases.len()).map(Attempt::first).collect();
         while !open.is_empty() {
             let attempts = std::mem::take(&mut open);
             cases.iter().for_each(|case| case.subject.starts.adopt_repairs());
@@ -115,7 +98,6 @@ impl Runner {
         let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
         // The load of the first round may have caused the stall.
         let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
-        let steps = World::collection();
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
         let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
@@ -129,8 +111,8 @@ impl Runner {
                 // Who wants one at a time gets one at a time, whatever it takes.
                 let own = if self.jobs == 1 { 1 } else { own };
                 weight += own;
-                let (steps, places) = (&steps, &places);
-                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], steps, places).await) });
+                let places = &places;
+                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], places).await) });
             }
             let Some((index, own, result)) = running.next().await else { break };
             weight -= own;
@@ -152,186 +134,7 @@ impl Runner {
         all
     }
 
-    async fn case(
-        &self,
-        attempt: &Attempt,
-        case: &Case,
-        steps: &Collection<World>,
-        places: &Arc<Places>,
-    ) -> Result<ScenarioResult, Attempt> {
-        let (index, began) = (attempt.index, Instant::now());
-        self.emit(Event::ScenarioStarted { index });
-        let evidence = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
-            Ok(evidence) => evidence,
-            Err(error) => {
-                let message = format!("{:#}", anyhow::Error::from(error));
-                let outcome = Outcome::Broken { step: String::new(), message };
-                let result = self.result(case, left_alone(places, case, outcome).await, began);
-                self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
-                return Ok(result);
-            }
-        };
-        let mut world = World::of(case.clone(), Arc::clone(places), evidence.clone());
-        let ended = within_scenario(self.steps(index, case, steps, &mut world)).await;
-        let (mut outcome, begun, mut failure) = within_scenario(files::judge(case, steps, &mut world, ended)).await;
-        let last_step = (!begun.is_empty()).then_some(world.written_step());
-        let failed_step = last_step.filter(|_| failure.is_some()).map(|index| &case.scenario.steps[index]);
-        let mut tick = Tick::default();
-        if outcome == Outcome::Passed {
-            match self.tick(index, case, &mut world).await {
-                Ok(earned) => tick = earned,
-                Err(why) => {
-                    (outcome, failure) = (why.clone().at(begun.first().map(|step| step.text.clone()).unwrap_or_default()), Some(why));
-                }
-            }
-        }
-        let (outcome, failure) = world.discard_if_limited().await.map_or((outcome, failure), |limit| (limit.at(String::new()), None));
-        let is_due_to = |circumstance| failure.as_ref().is_some_and(|failure| failure.is_due_to(circumstance));
-        let old_do_not_run = is_due_to(Circumstance::OldManifestsDoNotRun);
-        let stalled = match &outcome {
-            Outcome::Broken { message, .. } if attempt.stalled.is_none() && is_due_to(Circumstance::Stall) => Some(message.clone()),
-            _ => None,
-        };
-        // Each copy shows again which exporters crash.
-        let is_first_of_copy = attempt.number <= 1 + 2 * case.subject.starts.repaired_faults().len();
-        let awaits_repair = world.awaits_repair();
-        let again = stalled.is_some() || awaits_repair || failure.is_some() && world.has_crashing_exporter().await && is_first_of_copy;
-        tokio::select! {
-            () = world.gather() => {}
-            () = self.cancel.cancelled().then(|()| pause(LAST_EVIDENCE)) => {}
-        }
-        let again = again && !self.cancel.is_cancelled();
-        let interrupted = self.keeping.interrupted().filter(|_| self.cancel.is_cancelled());
-        let stays = !again && self.keeping.takes(case, &outcome, world.stands(), places.are_waited_for());
-        let outcome = if stays || interrupted.is_some() { outcome } else { world.leave(outcome).await };
-        let outcome = match outcome {
-            Outcome::Passed | Outcome::Failed { .. } if case.mutant.is_some() && !world.mutated() => {
-                Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() }
-            }
-            outcome => outcome,
-        };
-        let advice = failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
-        let mut result = self.result(case, outcome, began);
-        (result.steps, result.last_step, result.retried) = (begun, last_step, attempt.stalled.clone());
-        if let Some(failure) = failure {
-            result.step_lines = failed_step.map(|step| case.scenario.lines(step)).unwrap_or_default();
-            result.manifests = failure.places().to_vec();
-            result.cause = failure.cause().cloned();
-            result.findings = failure.findings().iter().map(|finding| Finding { events: Vec::new(), ..finding.clone() }).collect();
-            if failure.is_blocked() {
-                result.block();
-            }
-        } else if result.outcome == Outcome::Passed {
-            tick.add_to(&mut result);
-        }
-        blocking::mark(std::slice::from_ref(case), std::slice::from_mut(&mut result));
-        result.evidence = Some(evidence.folder().to_path_buf());
-        result.notes = world.notes();
-        result.findings.extend(world.warnings());
-        result.fixtures = world.fixtures();
-        result.history = world.history().map(Box::new);
-        result.survival = world.event_row(&result).map(Box::new);
-        if let Some(survival) = &mut result.survival {
-            survival.details.old_do_not_run = old_do_not_run;
-        }
-        answer::complete(case, &mut result, advice);
-        evidence::redact(self.store.redactor(), &mut result);
-        if let Err(error) = evidence.close(&result).await
-            // A proof that cannot be shown is none, but a violation stays one.
-            && !matches!(result.outcome, Outcome::Failed { .. })
-        {
-            result.outcome = Outcome::Broken { step: "writing the evidence".into(), message: format!("{:#}", anyhow::Error::from(error)) };
-        }
-        if again {
-            let why = match stalled {
-                Some(_) => "after a stall",
-                None if awaits_repair => "on a repaired copy",
-                None => "without the exporter that crashes",
-            };
-            self.emit(Event::StepStarted { index, text: format!("waits to run again {why}") });
-            return Err(Attempt { index, number: attempt.number + 1, stalled: stalled.or_else(|| attempt.stalled.clone()) });
-        }
-        self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
-        if stays {
-            self.keeping.keep(result.clone(), world);
-        } else if let Some(interrupted) = interrupted {
-            interrupted.borrow_mut().push(world);
-        }
-        Ok(result)
-    }
-
-    async fn steps(
-        &self,
-        index: usize,
-        case: &Case,
-        steps: &Collection<World>,
-        world: &mut World,
-    ) -> (Outcome, Vec<StepResult>, Option<Failure>) {
-        let (scenario, mut begun) = (&*case.scenario, Vec::new());
-        if scenario.steps.is_empty() {
-            let text =
-                format!("the Rule at {}:{} is a draft; add a scenario that proves it", scenario.place.file.display(), scenario.place.line);
-            // As a cause, it is not taken for that of another draft.
-            let failure = Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() });
-            return (failure.clone().at(String::new()), begun, Some(failure));
-        }
-        for line in scenario.steps.iter().flat_map(|step| scenario.lines(step)) {
-            self.store.redactor().learn_from_output(line.step().as_bytes());
-        }
-        let functions = match binding::bind(case, steps) {
-            Ok(functions) => functions,
-            Err(unbound) => return (unbound, begun, None),
-        };
-        for (number, (step, (function, _, location, context))) in scenario.steps.iter().zip(functions).enumerate() {
-            let (text, fix) =
-                (scenario.written(step), location.map(|location| fix_of_step(location, &context.matches)).unwrap_or_default());
-            if !scenario.continues(number) {
-                if text.starts_with("When ") && !self.calm.is_zero() {
-                    tokio::select! {
-                        () = pause(self.calm) => {}
-                        never = self.follow(index, world.clients()) => match never {},
-                    }
-                }
-                self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
-                world.evidence().timeline("step", serde_json::json!({ "text": text }));
-            }
-            if let [_, .., inner] = &scenario.lines(step)[..] {
-                world.evidence().timeline("inner-step", serde_json::json!({ "text": inner.step() }));
-            }
-            world.go_to(number);
-            let (start, clients) = (Instant::now(), world.clients());
-            let ended = tokio::select! {
-                ended = AssertUnwindSafe(watched(self.waits_of(index), function(world, context))).catch_unwind() => ended,
-                () = self.cancel.cancelled() => {
-                    return (Outcome::Skipped { reason: format!("interrupted while: {text}") }, begun, None);
-                }
-                never = self.follow(index, clients) => match never {},
-            };
-            record(&mut begun, scenario, number, start.elapsed());
-            if let Err(panic) = ended {
-                let failure = world
-                    .explained(Failure::take().unwrap_or_else(|| Failure::broken(panic_message(panic.as_ref()))))
-                    .or_fixed_by(world.fitting(&fix));
-                let warned = if blocking::is_base(step) { Err(failure) } else { world.warn_if_recommended(failure) };
-                match warned {
-                    Err(failure) => return (failure.clone().at(text), begun, Some(failure)),
-                    // The remaining steps need what this one was to set up.
-                    Ok(()) if role(step) != StepType::Then => break,
-                    Ok(()) => {}
-                }
-            }
-        }
-        (Outcome::Passed, begun, None)
-    }
-
-    async fn tick(&self, index: usize, case: &Case, world: &mut World) -> Step<Tick> {
-        tokio::select! {
-            biased;
-            earned = watched(self.waits_of(index), tick::earn(case, world)) => earned,
-            () = self.cancel.cancelled() => Err(Failure::skipped("interrupted after the last step")),
-        }
-    }
-
+    /// A result that has only its outcome so far.
     fn result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
         ScenarioResult {
             system: case.subject.system.name.clone(),
@@ -392,14 +195,6 @@ impl Runner {
     }
 }
 
-/// Adds the step with this index to those that were begun. The steps of a definition count as its use.
-fn record(begun: &mut Vec<StepResult>, scenario: &Scenario, index: usize, took: Duration) {
-    match begun.last_mut().filter(|_| scenario.continues(index)) {
-        Some(written) => written.took += took,
-        None => begun.push(StepResult { text: scenario.written(&scenario.steps[index]), took }),
-    }
-}
-
 /// The outcome of a case that was not begun, and whose place others may be using.
 async fn left_alone(places: &Places, case: &Case, outcome: Outcome) -> Outcome {
     if let Err(error) = places.give_back(case, None).await {
@@ -415,19 +210,11 @@ fn emit(events: &UnboundedSender<Event>, event: Event) {
     }
 }
 
-/// The words of a panic.
-fn panic_message(panic: &(dyn Any + Send)) -> String {
-    panic
-        .downcast_ref::<String>()
-        .cloned()
-        .or_else(|| panic.downcast_ref::<&str>().map(|words| (*words).to_owned()))
-        .unwrap_or_else(|| "a panic without words".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
+        base::wait::watched,
         report::evidence::Clock,
         targets::{Target, TargetError},
     };

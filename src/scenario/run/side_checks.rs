@@ -1,8 +1,8 @@
 //! Finds the guarantees of which only side checks could run. They are not tested, whatever those checks say.
 
 use crate::{
-    plan::spec::role,
-    scenario::case::{Case, METRICS, VARIANT, starts_redis},
+    plan::spec::Property,
+    scenario::case::{Case, METRICS, VARIANT},
     targets::Capability,
     verdicts::{Outcome, ScenarioResult, finding::Gap},
 };
@@ -25,9 +25,9 @@ pub(super) enum Depth {
 
 impl Depth {
     pub(super) fn of(case: &Case) -> Self {
-        let depths = case.scenario.steps.iter().map(|step| match role(step) {
+        let depths = case.scenario.steps.with_roles().map(|(step, role)| match role {
             StepType::When => Self::Acts,
-            StepType::Given if starts_redis(&step.value) => Self::Runs,
+            StepType::Given if Property::StartsRedis.is_of(step) => Self::Runs,
             StepType::Given | StepType::Then => Self::Reads,
         });
         depths.max().unwrap_or(Self::Reads)
@@ -69,7 +69,7 @@ mod tests {
             Depth::Acts => (StepType::When, "Redis is killed"),
         };
         let (sample, step) = (Case::sample("a", &[tag]), Step::builder().keyword(String::new()).ty(ty).value(text.into()).build());
-        Case { scenario: Arc::new(Scenario { steps: vec![step], ..sample.scenario.as_ref().clone() }), ..sample }
+        Case { scenario: Arc::new(Scenario { steps: vec![step].into(), ..sample.scenario.as_ref().clone() }), ..sample }
     }
 
     #[rstest::rstest]

@@ -32,7 +32,8 @@ impl Trial {
         for mutant in built_ins.mutants().filter(|mutant| selected(mutant)) {
             for subject in subjects {
                 let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
-                    guarantee == mutant.guarantee && scenario.steps.iter().any(|step| scenario.written(step).contains(mutant.killer.step))
+                    guarantee == mutant.guarantee
+                        && (0..scenario.steps.len()).any(|index| scenario.written(index).contains(mutant.killer.step))
                 });
                 if baseline.is_empty() {
                     continue;

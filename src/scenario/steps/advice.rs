@@ -9,14 +9,13 @@ use crate::{
     scenario::{
         case::Case,
         steps::{
-            Failure, World,
+            BoundStep, Failure, World,
             phrase::{Change, doc_comment, split},
             traits::Traits,
         },
     },
     verdicts::finding::{Finding, Fix},
 };
-use cucumber::step::{CaptureName, Location};
 
 const OTHERWISE: &str = "otherwise";
 
@@ -64,11 +63,11 @@ fn fitting(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
     Fix::joined(fixes)
 }
 
-/// The changes that the step at this location names, with its parameters filled in.
-pub(crate) fn fix_of_step(location: Location, captures: &[(CaptureName, String)]) -> Vec<Change> {
-    let mut changes = split(doc_comment(location)).1;
+/// The changes that the step names, with its parameters filled in.
+pub(crate) fn fix_of_step(step: &BoundStep) -> Vec<Change> {
+    let mut changes = split(doc_comment(step.function.location)).1;
     // A string has a group for each kind of quotes: `__0_0` and `__0_1`.
-    let groups = captures.get(1..).unwrap_or_default();
+    let groups = step.context.matches.get(1..).unwrap_or_default();
     for (groups, number) in groups.chunk_by(|_, (name, _)| name.as_ref().is_some_and(|name| !name.ends_with("_0"))).zip(1..) {
         let value: String = groups.iter().map(|(_, text)| text.as_str()).collect();
         for text in changes.iter_mut().flat_map(|change| change.conditions.iter_mut().chain([&mut change.fix.text])) {
@@ -86,7 +85,7 @@ mod tests {
         plan::spec::Document,
         scenario::steps::{phrase::phrases, stage::workload::Redis, words::Check},
     };
-    use cucumber::gherkin::StepType;
+    use cucumber::{gherkin::StepType, step::Location};
     use std::path::Path;
 
     /// These cannot fail, test the document or the cluster and not the manifests, or leave the change to the rules.
@@ -148,14 +147,13 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
     fn every_check_of_the_built_in_features_names_a_change() {
         let features = Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("features")).expect("features");
         let scenarios = features.iter().flat_map(|feature| &feature.guarantees).flat_map(|guarantee| &guarantee.scenarios);
-        let (collection, mut steps) = (World::collection(), scenarios.flat_map(|scenario| &scenario.steps).collect::<Vec<_>>());
+        let mut steps: Vec<_> = scenarios.flat_map(|scenario| &scenario.steps).collect();
         steps.retain(|step| {
             // The general check makes its change from its parameters.
             if Check::of_step(&step.value).is_some() {
                 return false;
             }
-            let (_, _, location, context) = collection.find(step).expect("one function").expect("a function");
-            let changes = fix_of_step(location.expect("a location"), &context.matches);
+            let changes = fix_of_step(&BoundStep::of(step).expect("one function").expect("a function"));
             let needs_change = step.ty == StepType::Then && !WITHOUT_FIX.iter().any(|words| step.value.contains(words));
             changes.iter().any(|change| change.fix.text.contains('{')) || changes.is_empty() && needs_change
         });

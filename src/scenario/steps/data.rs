@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
+    plan::spec::{Property, declare},
     scenario::steps::{
         Failure, Premise, Step, World,
         faults::{Persistence, REAL_TIME, RECONNECT},
@@ -171,8 +172,8 @@ impl World {
 
     /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
     pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
-        let limit = |text: &str| text.strip_prefix("at most ")?.strip_suffix(" of acknowledged writes are lost")?.parse().ok();
-        let allowed = self.stage.case.scenario.steps.iter().filter_map(|step| limit(&step.value)).map(|words::Duration(time)| time).max();
+        let limits = self.stage.case.scenario.steps.arguments(Property::LimitsLoss).filter_map(|limit| limit.parse().ok());
+        let allowed = limits.map(|words::Duration(time)| time).max();
         let Some((_, since)) = self.data.written.last().copied() else { return Ok(()) };
         self.data.aged_for = Some(allowed.unwrap_or_default().min(self.data.aged_for.unwrap_or(Duration::MAX)));
         let Some(bound) = allowed else { return Ok(()) };
@@ -354,6 +355,7 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
     Ok(())
 }
 
+declare!(little_is_lost: LimitsLoss);
 /// Each fault may lose the writes of this time. A bound above 30 seconds is judged by the save rules and a shortened run.
 /// Fix with failover, without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a low `min-replicas-max-lag`.
 /// Fix with failover, with `min-replicas-to-write`: Lower `min-replicas-max-lag`.

@@ -9,7 +9,7 @@ use crate::{
         finding::{Finding, Fix},
     },
 };
-use std::{cell::RefCell, fmt, future::Future};
+use std::fmt;
 
 /// What every step returns.
 pub type Step<T = ()> = Result<T, Failure>;
@@ -44,16 +44,6 @@ enum Why {
     Unsupported(Unsupported),
     Skipped(String),
     Broken(String),
-}
-
-tokio::task_local! {
-    /// Cucumber keeps only the text of a step's error; the typed one travels here, one slot a scenario.
-    static SLOT: RefCell<Option<Failure>>;
-}
-
-/// Gives a scenario its slot.
-pub async fn within_scenario<F: Future>(scenario: F) -> F::Output {
-    SLOT.scope(RefCell::new(None), scenario).await
 }
 
 impl Failure {
@@ -271,18 +261,6 @@ impl Failure {
         Self::of(Why::Unsupported(Unsupported { capability, reason: reason.into() }))
     }
 
-    /// Takes the failure of the step that has just ended.
-    #[must_use]
-    pub fn take() -> Option<Self> {
-        SLOT.try_with(|slot| slot.borrow_mut().take()).ok().flatten()
-    }
-
-    /// Whether a step of the present scenario has just failed: the panic that cucumber makes of it is no bug.
-    #[must_use]
-    pub fn is_pending() -> bool {
-        SLOT.try_with(|slot| slot.borrow().is_some()).unwrap_or(false)
-    }
-
     /// The outcome of a scenario that ended with this at the step.
     #[must_use]
     pub fn at(self, step: String) -> Outcome {
@@ -295,11 +273,8 @@ impl Failure {
     }
 }
 
-/// Cucumber panics with this text; on its way the failure is laid into the scenario's slot.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Outside a scenario there is no slot, and the text is all that is wanted.
-        let _outside = SLOT.try_with(|slot| *slot.borrow_mut() = Some(self.clone()));
         match &self.why {
             Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) => f.write_str(text),
             Why::Unsupported(unsupported) => unsupported.fmt(f),
@@ -363,13 +338,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_typed_failure_survives_cucumber_s_text() {
-        within_scenario(async {
+    async fn formatting_a_failure_stores_nothing() {
+        crate::steps::within_scenario(async {
             let text = Failure::unsupported(Capability::PowerLoss, "no such disk").to_string();
             assert!(text.contains("power-loss"), "{text}");
-            let outcome = Failure::take().expect("laid into the slot").at("Then x".into());
-            assert!(matches!(outcome, Outcome::Unsupported { capability: Capability::PowerLoss, .. }));
-            assert!(Failure::take().is_none(), "taken once");
+            assert!(!Failure::is_pending());
         })
         .await;
     }

@@ -3,7 +3,10 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::{Place, roles},
-    plan::{built_in::BuiltIns, spec::role},
+    plan::{
+        built_in::BuiltIns,
+        spec::{Property, declare},
+    },
     scenario::{
         monitoring::{
             Blame, Course, Dashboard, Expected, Inputs, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector,
@@ -436,7 +439,7 @@ struct Stated {
 }
 
 impl World {
-    async fn state_metric(&mut self, step: &gherkin::Step, series: &str, value: Value) -> Step {
+    async fn state_metric(&mut self, series: &str, value: Value) -> Step {
         let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
         let sample = Sample::named(&words::unescaped(series));
         let sample = sample.ok_or_else(|| Failure::broken(format!("{series} is no series; write a name and its labels, {example}")))?;
@@ -447,13 +450,15 @@ impl World {
             self.stage.read_set(".").await?;
         }
         // Unless a `When` step changes a metric, the time counts from the `Given` values.
-        let is_change = |step: &gherkin::Step| role(step) != gherkin::StepType::Given && step.value.starts_with("the metric ");
-        let is_before = !is_change(step) && self.stage.case.scenario.steps.iter().any(is_change);
+        let steps = &self.stage.case.scenario.steps;
+        let is_change = steps.role(self.step) != gherkin::StepType::Given;
+        let has_change = steps.with_roles().any(|(step, role)| role != gherkin::StepType::Given && Property::StatesMetric.is_of(step));
+        let is_before = !is_change && has_change;
         let stated = self.state.get_mut::<Stated>();
-        if is_change(step) && stated.lacks_baseline {
+        if is_change && stated.lacks_baseline {
             return Err(Failure::unforeseen("the Given that states a metric"));
         }
-        stated.lacks_baseline |= !is_change(step) && !is_before;
+        stated.lacks_baseline |= !is_change && !is_before;
         stated.course.get_or_insert_with(Course::stated).state(sample, value, is_before);
         Ok(())
     }
@@ -519,21 +524,23 @@ fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
     Vec::from_iter(names.collect::<BTreeSet<_>>().into_iter().take(20)).join(", ")
 }
 
+declare!(the_metric_is: StatesMetric);
 /// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes it ten minutes after the `Given` steps.
 #[given(expr = "the metric {string} is {float}")]
 #[when(expr = "the metric {string} is {float}")]
-async fn the_metric_is(world: &mut World, step: &gherkin::Step, series: String, value: f64) -> Step {
-    world.state_metric(step, &series, Value::Is(value)).await
+async fn the_metric_is(world: &mut World, series: String, value: f64) -> Step {
+    world.state_metric(&series, Value::Is(value)).await
 }
 
+declare!(the_metric_rises: StatesMetric);
 /// The same for a counter, which rises evenly: `by 30 every 1 minute`.
 #[given(expr = "the metric {string} rises by {float} every {duration}")]
 #[when(expr = "the metric {string} rises by {float} every {duration}")]
-async fn the_metric_rises(world: &mut World, step: &gherkin::Step, series: String, amount: f64, time: words::Duration) -> Step {
+async fn the_metric_rises(world: &mut World, series: String, amount: f64, time: words::Duration) -> Step {
     if amount.is_sign_negative() {
         return Err(Failure::broken(format!("a counter cannot rise by {amount}")));
     }
-    world.state_metric(step, &series, Value::Grows(amount / time.0.as_secs_f64())).await
+    world.state_metric(&series, Value::Grows(amount / time.0.as_secs_f64())).await
 }
 
 /// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is simulated, and counts from their change.

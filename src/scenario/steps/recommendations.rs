@@ -1,7 +1,7 @@
 //! Checks that go beyond what a document promises. If one fails, its scenario passes with a warning.
 
 use crate::{
-    plan::spec::role,
+    plan::spec::declare,
     scenario::steps::{Circumstance, Failure, Step, World},
     verdicts::{Outcome, finding::Finding},
 };
@@ -58,14 +58,15 @@ impl World {
     }
 }
 
+declare!(the_rest_is_recommended: OnlyReads, BeginsRecommendations);
 /// If a later step of the scenario fails, that is a warning and no violation.
 #[given("the rest is only recommended")]
 #[then("the rest is only recommended")]
 async fn the_rest_is_recommended(world: &mut World) -> Step {
     world.check_own_tasks()?;
-    let mut earlier = world.stage.case.scenario.steps[..world.step].iter();
-    // The built-in guarantees have other scenarios that check them.
-    world.recommendations.follows_a_check = world.stage.case.is_built_in() || earlier.any(|step| role(step) == StepType::Then);
+    let follows_a_check = world.stage.case.scenario.steps.with_roles().take(world.step).any(|(_, role)| role == StepType::Then);
+    // The built-in guarantees have other scenarios that check them. A team's may have only this one.
+    world.recommendations.follows_a_check = world.stage.case.is_built_in() || follows_a_check;
     world.recommendations.active = true;
     Ok(())
 }

@@ -74,13 +74,22 @@ pub(crate) struct Traits {
     pub(crate) master: Option<Master>,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) fills: Option<Fills>,
+    /// It drains or stops a node, so the cluster must keep its spare ones.
+    pub(crate) hits_node: bool,
     /// The settings that decide the result. `gate` runs an event on request if a change touches them.
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
 
 impl Traits {
-    const NONE: Self =
-        Self { alias: None, compose_without_volume: None, master: None, replacement: None, fills: None, decided_by: |_, _| Value::Null };
+    const NONE: Self = Self {
+        alias: None,
+        compose_without_volume: None,
+        master: None,
+        replacement: None,
+        fills: None,
+        hits_node: false,
+        decided_by: |_, _| Value::Null,
+    };
 }
 
 /// How an event keeps the master away, so that a replica should take over.

@@ -3,6 +3,7 @@
 use crate::{
     base::redact::names::{Kind, mentions},
     manifest::{Index, ManifestSet, ObjectKey, Workload, applications::Usage, json},
+    plan::spec::declare,
     rules::Facts,
     scenario::steps::{Failure, Premise, Step, World, stage::Stage},
     survival::traffic::{Answer, Endpoint, Secret},
@@ -170,12 +171,14 @@ async fn the_password_is_in_a_file(world: &mut World) -> Step {
     }
 }
 
+declare!(runs_with_an_awkward_password: StartsRedis);
 /// Puts a password with quotes, spaces and `$` into the Secret of the manifests, applies them and waits until Redis is ready.
 #[given("Redis runs with a password full of special characters")]
 async fn runs_with_an_awkward_password(world: &mut World) -> Step {
     runs_with_the_password(world, AWKWARD).await
 }
 
+declare!(runs_with_a_base64_password: StartsRedis);
 /// Puts a password with `/`, `+` and `=` into the Secret of the manifests, applies them and waits until Redis is ready.
 #[given("Redis runs with a base64 password")]
 async fn runs_with_a_base64_password(world: &mut World) -> Step {

@@ -1,6 +1,7 @@
 //! Steps about TLS: whom clients trust, and who answers without it.
 
 use crate::{
+    plan::spec::declare,
     scenario::{
         runbook::Block,
         steps::{
@@ -49,6 +50,7 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
     world.run_block("making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
 }
 
+declare!(redis_has_a_certificate: RunsRunbook);
 /// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the Secret `redis-tls`.
 #[given("Redis has a certificate")]
 async fn redis_has_a_certificate(world: &mut World) -> Step {

@@ -4,6 +4,7 @@ use super::node::last_victim;
 use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, Place, json::holds},
+    plan::spec::declare,
     scenario::steps::{Failure, Premise, Step, World, stage::Stage},
     survival::{
         Event,
@@ -19,6 +20,7 @@ use std::time::Duration;
 /// A moment after pods or a budget have changed, its status says so.
 const COUNTED: Duration = Duration::from_secs(10);
 
+declare!(a_redis_is_evicted: InjectsFault);
 /// Evicts one Redis pod as a drain does, so that a PodDisruptionBudget can refuse it.
 #[when("a Redis is evicted")]
 async fn a_redis_is_evicted(world: &mut World) -> Step {

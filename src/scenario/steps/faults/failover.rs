@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
+    plan::spec::declare,
     scenario::steps::{Failure, Premise, Step, World, survival::unless_stalled, words},
     survival::{
         run::{FaultKind, Run, Victim},
@@ -194,6 +195,7 @@ async fn there_is_a_master_again(world: &mut World) -> Step {
     world.await_any_master().await
 }
 
+declare!(the_master_stays: Lasts);
 /// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
 /// Fix with Sentinels, without a majority quorum: Set the quorum to a majority of the Sentinels.
 /// Fix with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
@@ -212,6 +214,7 @@ async fn the_same_stays_master(world: &mut World) -> Step {
     world.master_stays(time).await
 }
 
+declare!(the_master_stands_still: InjectsFault);
 /// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets it continue.
 #[when("the master is frozen for half of down-after-milliseconds")]
 async fn the_master_stands_still(world: &mut World) -> Step {
@@ -310,6 +313,7 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     world.each_has(&run, &ledger).await
 }
 
+declare!(each_pod_is_deleted: InjectsFault);
 /// Deletes every pod as `kubectl delete pod` does and waits until Redis is ready again before the next one.
 #[when("each Redis pod is deleted, one after the other")]
 async fn each_pod_is_deleted(world: &mut World) -> Step {

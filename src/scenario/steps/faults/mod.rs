@@ -12,7 +12,7 @@ mod workload;
 
 use crate::{
     manifest::{ObjectKey, Place},
-    plan::spec::role,
+    plan::spec::{Property, declare},
     scenario::steps::{Failure, Step, World, survival::unless_stalled, words},
     survival,
     survival::{
@@ -81,6 +81,7 @@ impl World {
             Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
             Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
         };
+        // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
         if kind == FaultKind::Stop && self.stage.case.is_built_in() && self.stage.redis_object()?.made_for().is_some() {
             return Err(Failure::skipped(
                 "an operator would replace the stopped pod; test its failover with `verify PATH --event failover`",
@@ -95,6 +96,7 @@ impl World {
         if outlived_grace {
             self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
         }
+        // A team's promise of recovery depends on its restart policy. The built-in documents are about Kubernetes, and ask for none.
         let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !self.stage.case.is_built_in();
         match self.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
             Some(place) => {
@@ -116,8 +118,8 @@ impl World {
 
     /// The index of the last `When` step before this one. A plain wait does nothing to Redis, and is none.
     pub(super) fn last_action(&self) -> Option<usize> {
-        let is_wait = |text: &str| text.strip_suffix(" have passed").is_some_and(|time| time.parse::<words::Duration>().is_ok());
-        self.stage.case.scenario.steps[..self.step].iter().rposition(|step| role(step) == StepType::When && !is_wait(&step.value))
+        let mut earlier = self.stage.case.scenario.steps.with_roles().take(self.step);
+        earlier.rposition(|(step, role)| role == StepType::When && !Property::OnlyWaits.is_of(step))
     }
 
     /// Adds the run's new faults to the timeline.
@@ -176,6 +178,7 @@ impl World {
     }
 }
 
+declare!(a_victim_is_hit: InjectsFault);
 /// Injects the fault and waits for proof that it happened. A victim that is frozen, stopped or isolated stays so until it is healed.
 #[when(expr = "{victim} is {fault}")]
 async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
@@ -183,12 +186,14 @@ async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words:
     world.inject(victim.0, if is_total { FaultKind::Disconnect } else { fault.0 }).await
 }
 
+declare!(redis_refuses_connections: InjectsFault, Lasts);
 /// Stops all Redis and Sentinel pods, keeps them away for this long, and starts new ones.
 #[when(expr = "Redis refuses connections for {duration}")]
 async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> Step {
     world.inject_with(Some(survival::Event::AllPodsDeleted), async |run| Ok(Box::pin(run.stop_for(time.0)).await?)).await
 }
 
+declare!(redis_comes_back_empty: InjectsFault);
 /// Deletes the data files of every Redis, kills them, and waits until they are back. It does not run on an existing cluster.
 #[when("Redis comes back empty")]
 async fn redis_comes_back_empty(world: &mut World) -> Step {
@@ -196,6 +201,7 @@ async fn redis_comes_back_empty(world: &mut World) -> Step {
     world.inject_with(None, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
 }
 
+declare!(the_fault_lasts: Lasts);
 /// Waits, so that the fault has time to show its effect.
 #[when(expr = "the fault lasts for {duration}")]
 async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
@@ -203,6 +209,7 @@ async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
     Ok(world.run().await?.pass(time.0).await?)
 }
 
+declare!(time_has_passed: Lasts, OnlyWaits);
 /// Waits in real time, for example until a key has expired.
 #[given(expr = "{duration} have passed")]
 #[when(expr = "{duration} have passed")]

@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World, words},
     survival,
     survival::{
@@ -23,12 +24,14 @@ pub(super) fn last_victim(run: &Run) -> Step<Member> {
     victim.cloned().ok_or_else(|| Failure::broken("no earlier step injected a fault into a Redis"))
 }
 
+declare!(the_node_is_lost: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Stops the node without warning. It stays off until the fault is healed.
 #[when(expr = "the node of {victim} is lost")]
 async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> Step {
     world.inject(victim.0, FaultKind::LoseNode).await
 }
 
+declare!(the_node_is_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Evicts the node's pods as `kubectl drain` does. It takes no pods until the fault is healed.
 #[when(expr = "the node of {victim} is drained")]
 async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
@@ -70,6 +73,7 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
     Ok(())
 }
 
+declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Drains each node and reopens it before the next. Then waits until every Redis is ready and all agree on one master.
 #[when("the nodes that run Redis are drained, one after the other")]
 async fn the_nodes_are_drained(world: &mut World) -> Step {
@@ -93,6 +97,7 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
     world.agreed().await.map(drop)
 }
 
+declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
 /// Stops every pod at once, keeps only the volumes, and starts everything again. Clients stop writing before.
 #[when("the whole cluster is stopped and started")]
 async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {

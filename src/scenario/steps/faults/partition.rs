@@ -3,6 +3,7 @@
 use super::failover::{alone_at_most, old_master, roles_over_time};
 use crate::{
     base::wait::{Look, Until},
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     survival::{
         Event,
@@ -33,6 +34,7 @@ impl World {
     }
 }
 
+declare!(the_sentinels_are_cut_off: InjectsFault);
 /// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
@@ -41,6 +43,7 @@ async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
     world.cut_among(Loss::Every, "is cut off from the other Sentinels", sentinels).await
 }
 
+declare!(packets_are_lost: InjectsFault);
 /// Makes the network between these pods unreliable: with 10, one packet in ten is lost at random.
 #[when(expr = "one packet in {int} is lost between the Redis and Sentinels")]
 async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
@@ -48,6 +51,7 @@ async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
     world.cut_among(loss, &format!("loses one packet in {packets}"), async |run: &Run| Ok(run.view().members)).await
 }
 
+declare!(one_sentinel_is_cut_off: InjectsFault);
 /// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still reach the master.
 #[when("one Sentinel is cut off from the healthy master")]
 async fn one_sentinel_is_cut_off(world: &mut World) -> Step {

@@ -3,6 +3,7 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, Quantity, json, selector},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Premise, Step, World,
         stage::{
@@ -64,12 +65,14 @@ fn is_spread(pod: &Value) -> bool {
     terms.any(|term| selector::matches(&term["labelSelector"], json::labels(pod)))
 }
 
+declare!(a_cluster_with_nodes: NeedsNodes);
 /// Requires a target with at least this many nodes. On a smaller one the scenario counts as not tested.
 #[given(expr = "a cluster with {int} nodes")]
 async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
     Ok(world.stage.target().await?.capability(Capability::Nodes(count)).await?)
 }
 
+declare!(only_so_many_take_pods: NeedsNodes, DisturbsCluster);
 /// Closes all other nodes for new pods, as `kubectl cordon` does. Running pods stay where they are.
 #[when(expr = "only {int} nodes are schedulable")]
 async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
@@ -84,6 +87,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
     Ok(())
 }
 
+declare!(every_node_takes_pods: NeedsNodes);
 /// Reopens the nodes that an earlier step closed, as `kubectl uncordon` does.
 #[when("every node is schedulable again")]
 async fn every_node_takes_pods(world: &mut World) -> Step {

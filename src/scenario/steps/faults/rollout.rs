@@ -1,12 +1,14 @@
 //! Steps about a rollout of Redis.
 
 use crate::{
+    plan::spec::declare,
     rules::logs,
     scenario::steps::{Failure, Step, World},
     survival::Event,
 };
 use cucumber::{then, when};
 
+declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.
 #[when("Redis is rolled out")]
 async fn redis_is_rolled_out(world: &mut World) -> Step {

@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::Look,
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{live::pods_of, names},
@@ -25,6 +26,7 @@ impl World {
     }
 }
 
+declare!(the_workload_is_stopped: InjectsFault, NeedsApplications);
 /// Scales a Deployment, StatefulSet or Compose service to 0 and waits until its pods are gone. It stays so until the fault is healed.
 #[when(expr = "the workload {string} is stopped")]
 async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {

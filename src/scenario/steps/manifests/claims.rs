@@ -3,6 +3,7 @@
 use crate::{
     base::wait::Look,
     manifest::{Object, ObjectKey, Quantity, json},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{live::last_event, variants::persist_literally},
@@ -212,6 +213,7 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     Ok(())
 }
 
+declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods);
 /// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it, and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
@@ -220,6 +222,7 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
     world.confirm_variant().await
 }
 
+declare!(the_variant_is_applied: MayAddPods);
 /// Applies this variant of the config file, or an overlay, also over a running deployment. It does not wait for Redis.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
@@ -227,6 +230,7 @@ async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
     world.stage.apply(&set.objects).await
 }
 
+declare!(applied_with_the_document_s_change_alone: MayAddObjects);
 /// Mounts the claim at the data directory as the document says, with nothing else that this would need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> Step {

@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::ObjectKey,
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     targets::{Capability, DEFAULT_CLASS},
 };
 use cucumber::{given, when};
 use serde_json::{Value, json};
 
+declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);
 /// Reads the manifests without applying them. Use it for scenarios that only check their text.
 #[given("the manifests")]
 async fn the_manifests(world: &mut World) -> Step {
@@ -36,6 +38,7 @@ async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
     }
 }
 
+declare!(a_cluster_without_a_default_class: DisturbsCluster);
 /// Changes the cluster's default storage class to a normal one, so that claims must name a class.
 #[given("a cluster without a default storage class")]
 async fn a_cluster_without_a_default_class(world: &mut World) -> Step {

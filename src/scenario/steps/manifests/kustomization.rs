@@ -28,7 +28,7 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
         let failure = Failure::violated_at(place.clone(), format!("the kustomization does not list {}", missing.join(", ")));
         failures.push(failure.fixed_by(format!("Add {} to `resources`.", missing.join(", "))));
     }
-    // The built-in document says what must be listed, and does not forbid more.
+    // The built-in document says what must be listed, and does not forbid more. A team's table is the whole list of its own file.
     if !more.is_empty() && !world.stage.case.is_built_in() {
         let failure = Failure::violated_at(place, format!("the kustomization lists {} as well", more.join(", ")));
         failures.push(failure.fixed_by(format!("Remove {} from `resources`.", more.join(", "))));

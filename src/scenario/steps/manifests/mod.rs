@@ -242,8 +242,9 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
-/// The built-in document forbids storage for Redis only. These are the other workloads, and the claims and volumes that they use.
+/// The other workloads, and the claims and volumes that they use.
 fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
+    // The built-in document forbids storage for Redis only. A team that writes the step means every object, as it says.
     if !world.stage.case.is_built_in() {
         return Ok(Vec::new());
     }

@@ -83,12 +83,13 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     world.stage.watch(world.stage.default_timeout(), "every workload to have its pods".into(), poll).await
 }
 
-/// Fails if pods start only because of a stand-in. The built-in document lists a ServiceAccount and one ConfigMap, and no Secret.
+/// Fails if pods start only because of a stand-in.
 fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
     let (set, written) = (stage.set()?, stage.written()?);
     let must_be_in_a_file = |object: &&Object| match object.kind() {
         "ServiceAccount" => true,
         "ConfigMap" if written.of_kind("ConfigMap").next().is_none() => true,
+        // A team that writes this step asks for all of them. The built-in document lists only a ServiceAccount and one ConfigMap.
         "ConfigMap" | "Secret" => !stage.case.is_built_in(),
         _ => false,
     };

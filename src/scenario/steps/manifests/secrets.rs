@@ -17,6 +17,7 @@ async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, exp
     let object = set.get(&wanted).ok_or_else(|| {
         // A Secret is usually kept outside the files. It is a fault if it is in the wrong namespace, or if the applications do not use it.
         let is_outside = world.stage.is_stand_in(&wanted) || set.workloads().count() == 1;
+        // A team that writes this step says that its files hold the Secret. The built-in document does not.
         if world.stage.case.is_built_in() && is_outside && set.of_kind("Secret").all(|other| other.name() != secret) {
             return Failure::unsupported(Capability::Field(key.clone()), supply(&wanted));
         }

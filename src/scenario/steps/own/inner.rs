@@ -4,20 +4,16 @@ use super::register::RustStep;
 use crate::{
     plan::spec::{
         definitions::{self, Definition},
-        expand, role,
+        expand,
     },
     scenario::{
         protocol::Refusal,
-        steps::{Failure, Step, World, fix_of_step, inspect, nearest},
+        steps::{BoundStep, Failure, Step, World, fix_of_step, inspect, nearest},
     },
     verdicts::{Qualifier, finding::Finding},
 };
-use cucumber::{
-    gherkin::{self, Feature, GherkinEnv},
-    step::{Collection, WithContext},
-};
-use futures::FutureExt as _;
-use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc};
+use cucumber::gherkin::{self, Feature, GherkinEnv};
+use std::{collections::BTreeSet, sync::Arc};
 
 pub(crate) const STEP_FORM: &str = "begin it with Given, When or Then, and give each step a line of its own";
 
@@ -40,32 +36,32 @@ impl World {
         self.evidence().redactor().learn_from_output(text.as_bytes());
         let own = definitions::of(&self.stage.case.subject.system.documents).map_err(|error| Failure::broken(error.to_string()))?;
         let steps = expand(&parse_steps(text).map_err(Failure::broken)?, &Arc::new("your code".into()), &own);
-        let (steps, functions) = (steps.map_err(|error| Failure::broken(error.to_string()))?, Self::collection());
-        let bind = |step: &gherkin::Step| self.bind(step, &functions, &own).map_err(|why| Failure::broken(why).within(&written(step)));
+        let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
+        let bind = |step: &gherkin::Step| self.bind(step, &own).map_err(|why| Failure::broken(why).within(&written(step)));
         let bound: Vec<_> = steps.iter().map(bind).collect::<Step<_>>()?;
 
         let (mut case, first) = (self.stage.case.clone(), self.step + 1);
-        Arc::make_mut(&mut case.scenario).steps.splice(first..first, steps.iter().cloned());
+        Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
         if case.manner() != self.stage.case.manner() {
             let remedy = "tag the scenario @disruptive; a fixture can do it only on the target local";
             return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
         }
         self.stage.case = case;
-        for (step, function) in steps.iter().zip(bound) {
+        for ((step, role), bound) in steps.with_roles().zip(&bound) {
             (self.step, self.inserted) = (self.step + 1, self.inserted + 1);
-            if let Err(failure) = self.run_step(step, function).await {
-                if role(step) == gherkin::StepType::When {
+            if let Err(failure) = self.run_step(step, bound).await {
+                if role == gherkin::StepType::When {
                     self.grounds.failed_action = Some(self.step);
                 }
-                Arc::make_mut(&mut self.stage.case.scenario).steps.drain(self.step + 1..first + steps.len());
+                Arc::make_mut(&mut self.stage.case.scenario).steps.remove(self.step + 1..first + steps.len());
                 return Err(failure.within(&written(step)));
             }
         }
         Ok(())
     }
 
-    fn bind<'f>(&self, step: &gherkin::Step, functions: &'f Collection<Self>, own: &[Definition]) -> Result<WithContext<'f, Self>, String> {
-        match functions.find(step) {
+    fn bind(&self, step: &gherkin::Step, own: &[Definition]) -> Result<BoundStep, String> {
+        match BoundStep::of(step) {
             _ if RustStep::of(step).is_some() => Err("this step is written in Rust; call its function".into()),
             Ok(Some(function)) => inspect(step).map(|_| function),
             Ok(None) => Err(format!("this step is undefined; did you mean `{}`?", nearest(step, self.stage.built_ins(), own))),
@@ -74,14 +70,10 @@ impl World {
     }
 
     /// A check whose premise did not occur fails at once: a plain test has no later moment at which to say so.
-    async fn run_step(&mut self, step: &gherkin::Step, (function, _, location, context): WithContext<'_, Self>) -> Step {
+    async fn run_step(&mut self, step: &gherkin::Step, bound: &BoundStep) -> Step {
         self.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
-        let (fix, unmet) = (location.map(|at| fix_of_step(at, &context.matches)).unwrap_or_default(), self.grounds.unmet.len());
-        drop(Failure::take());
-        if AssertUnwindSafe(function(self, context)).catch_unwind().await.is_err() {
-            let failure = Failure::take().unwrap_or_else(|| Failure::broken("it panicked; this is a bug in redis-conformance"));
-            return Err(failure.or_fixed_by(self.fitting(&fix)));
-        }
+        let unmet = self.grounds.unmet.len();
+        bound.call(self).await.map_err(|failure| failure.or_fixed_by(self.fitting(&fix_of_step(bound))))?;
         self.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
     }
 

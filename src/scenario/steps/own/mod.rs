@@ -8,8 +8,7 @@ mod worker;
 
 use crate::{
     base::wait::at_most,
-    config_file::local_command,
-    plan::spec::Line,
+    plan::spec::{Line, Property},
     scenario::{
         protocol::{Ask, Hidden, Refusal, Reply, answer},
         steps::{Failure, Step, World, stage::Stage},
@@ -17,47 +16,25 @@ use crate::{
     verdicts::step_and_message,
 };
 pub(crate) use command::LocalCommand;
-use cucumber::{
-    gherkin,
-    step::{Collection, Context, Location},
-};
+use cucumber::{gherkin, step::Context};
 use futures::future::LocalBoxFuture;
 pub(crate) use gherkin::StepType as Keyword;
 pub(crate) use inner::{STEP_FORM, parse_steps};
 pub(crate) use register::{Function, Invocation, RustStep, mistakes, register, rust_steps};
-use std::{panic::resume_unwind, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 use tokio::sync::oneshot;
 use worker::Worker;
 pub(crate) use worker::record_panic;
 
-/// Adds the steps in Rust to the built-in ones.
-pub(super) fn with_rust_steps(mut all: Collection<World>) -> Collection<World> {
-    for step in rust_steps() {
-        // `mistakes` ends the run for the others.
-        let Ok(pattern) = step.pattern().cloned() else { continue };
-        let location = Some(Location { path: step.location.file(), line: step.location.line(), column: step.location.column() });
-        all = match step.keyword {
-            Keyword::Given => all.given(location, pattern, run_rust_step),
-            Keyword::When => all.when(location, pattern, run_rust_step),
-            Keyword::Then => all.then(location, pattern, run_rust_step),
-        };
-    }
-    all
-}
-
-fn run_rust_step(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
-    Box::pin(async move {
-        if let Err(failure) = world.call(&step).await {
-            // As in Cucumber's macros, formatting hands the failure to the runner.
-            resume_unwind(Box::new(failure.to_string()));
-        }
-    })
+/// The function of every step in Rust.
+pub(super) fn call_rust_step(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
+    Box::pin(async move { world.call(&step).await })
 }
 
 impl Stage {
     /// Whether the scenario has code of the team, which may use any application.
     pub(in crate::scenario::steps) fn has_own_code(&self) -> bool {
-        self.case.scenario.steps.iter().any(|step| local_command(&step.value).is_some() || RustStep::of(step).is_some())
+        self.case.scenario.steps.iter().any(|step| Property::RunsLocalCommand.is_of(step) || RustStep::of(step).is_some())
     }
 }
 
@@ -67,17 +44,17 @@ impl World {
             return Err(Failure::broken("Redis did not start"));
         }
         let own = RustStep::of(step).ok_or_else(|| Failure::broken("the step has no function"))?;
+        let lines = self.stage.case.scenario.lines(self.step);
         self.grounds.reached.get_or_insert_default();
         self.point_ports().await?;
         let mut worker = self.state.get_mut::<Option<Worker>>().take().map_or_else(Worker::start, Ok)?;
         let done = worker.call(own, step);
         // A request looks at the next step. Behind those of the function, that must not be a check of the feature.
-        Arc::make_mut(&mut self.stage.case.scenario).steps.insert(self.step + 1, step.clone());
+        Arc::make_mut(&mut self.stage.case.scenario).steps.insert(self.step + 1, vec![step.clone()].into());
         let result = Box::pin(self.serve(&mut worker, own, done)).await;
-        Arc::make_mut(&mut self.stage.case.scenario).steps.remove(self.step + 1);
+        Arc::make_mut(&mut self.stage.case.scenario).steps.remove(self.step + 1..self.step + 2);
         *self.state.get_mut::<Option<Worker>>() = Some(worker);
         // Reports name the line of a step only if it is in a definition or gives no verdict.
-        let lines = self.stage.case.scenario.lines(step);
         result.map_err(|failure| match &lines[..] {
             [Line { place, .. }] if failure.is_violation() => failure.within(&format!("{}:{}", place.file.display(), place.line)),
             _ => failure,

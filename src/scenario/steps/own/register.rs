@@ -74,7 +74,7 @@ impl RustStep {
         }
     }
 
-    pub(super) fn pattern(&self) -> Result<&Regex, &String> {
+    pub(in crate::scenario::steps) fn pattern(&self) -> Result<&Regex, &String> {
         self.pattern.get_or_init(|| compile(&self.expression)).as_ref()
     }
 
@@ -125,7 +125,11 @@ pub(crate) fn mistakes(system: &System) -> Vec<SpecError> {
     let mut replaced = Vec::new();
     let guarantees = system.documents.iter().filter(|_| !rust_steps().is_empty()).flat_map(|document| &document.guarantees);
     for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
-        let texts = scenario.steps.iter().filter_map(|step| scenario.lines(step).pop().filter(|line| line.text != step.value));
+        let texts = scenario
+            .steps
+            .iter()
+            .enumerate()
+            .filter_map(|(index, step)| scenario.lines(index).pop().filter(|line| line.text != step.value));
         replaced.extend(texts.map(|line| line.text));
     }
     let error = |step: &RustStep| {

@@ -2,19 +2,14 @@
 
 use super::readable;
 use crate::{
+    plan::spec::Property,
     rules,
     scenario::steps::{
-        World,
+        Function,
         words::{Check, GRAMMAR},
     },
 };
-use cucumber::{
-    codegen::{
-        StepConstructor, WorldInventory,
-        inventory::{self, Collect},
-    },
-    gherkin::{Step, StepType},
-};
+use cucumber::gherkin::Step;
 
 /// The word before a `{string}` that names an object, and the kind of that object.
 const NAMED: [(&str, &str); 9] = [
@@ -34,11 +29,8 @@ const NAMED: [(&str, &str); 9] = [
 /// # Errors
 /// What is wrong with a parameter, and what to write instead.
 pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
-    let expression = match step.ty {
-        StepType::Given => expression::<<World as WorldInventory>::Given>(&step.value),
-        StepType::When => expression::<<World as WorldInventory>::When>(&step.value),
-        StepType::Then => expression::<<World as WorldInventory>::Then>(&step.value),
-    };
+    let expression =
+        Function::with_attributes().find(|function| function.matches(step)).map(|function| readable(function.pattern.as_str()));
     let strings = GRAMMAR.strings(&expression.unwrap_or_default(), &step.value)?;
     let check = Check::of_step(&step.value);
     check.iter().try_for_each(Check::validate)?;
@@ -55,14 +47,18 @@ pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String
     Ok(named)
 }
 
-fn expression<S: StepConstructor<World> + Collect>(text: &str) -> Option<String> {
-    inventory::iter::<S>.into_iter().map(|step| step.inner().1()).find(|regex| regex.is_match(text)).map(|regex| readable(regex.as_str()))
+/// Whether the step uses an application, by itself or through its addressee.
+pub(crate) fn needs_applications(step: &Step) -> bool {
+    // A step with a wrong parameter never runs.
+    let kinds: Vec<&str> = inspect(step).unwrap_or_default().into_iter().map(|(kind, _)| kind).collect();
+    let sends_to_a_service = Property::SendsRedisCommand.is_of(step) && kinds.contains(&"Service");
+    Property::NeedsApplications.is_of(step) || kinds.contains(&"workload") || sends_to_a_service
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use StepType::{Given, Then, When};
+    use cucumber::gherkin::StepType::{self, Given, Then, When};
 
     #[rstest::rstest]
     #[case(When, r#""PING" is sent to the Service "writes" 3 times"#, r#"Ok([("Service", "writes")])"#)]

@@ -10,18 +10,12 @@ use crate::{
         built_in::BuiltIns,
         spec::definitions::{self, Definition},
     },
-    scenario::steps::{Failure, Step, World, codegen::PATTERNS},
+    scenario::steps::{Failure, Function, Step, codegen::PATTERNS},
     verdicts::finding::Fix,
 };
-use cucumber::{
-    codegen::{
-        StepConstructor, WorldInventory,
-        inventory::{self, Collect},
-    },
-    gherkin,
-};
+use cucumber::gherkin;
 pub(crate) use hint::nearest;
-pub(crate) use inspect::inspect;
+pub(crate) use inspect::{inspect, needs_applications};
 use std::{path::PathBuf, sync::Arc};
 
 /// The doc comments of step functions, with file and line of their attributes.
@@ -51,10 +45,7 @@ impl Phrase {
 
 /// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
 pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
-    let mut all: Vec<_> = of::<<World as WorldInventory>::Given>(built_ins, "Given", 0)
-        .chain(of::<<World as WorldInventory>::When>(built_ins, "When", 1))
-        .chain(of::<<World as WorldInventory>::Then>(built_ins, "Then", 2))
-        .collect();
+    let mut all: Vec<_> = Function::with_attributes().map(|function| of(built_ins, function)).collect();
     all.sort_by_cached_key(|(order, phrase)| (*order, phrase.place.clone()));
     all.into_iter().map(|(_, phrase)| phrase).chain(definitions::built_in().iter().map(alias)).collect()
 }
@@ -70,22 +61,14 @@ fn alias(definition: &'static Definition) -> Phrase {
     }
 }
 
-/// The phrases with one keyword, and for each the order of its topic, its keyword and its part of the topic.
-fn of<S: StepConstructor<World> + Collect>(
-    built_ins: BuiltIns,
-    keyword: &'static str,
-    order: usize,
-) -> impl Iterator<Item = ([usize; 3], Phrase)> {
-    inventory::iter::<S>.into_iter().map(move |step| {
-        let (location, regex, _) = step.inner();
-        let expression = readable(regex().as_str());
-        let place =
-            Place { file: Arc::new(PathBuf::from(location.path)), line: u64::from(location.line), column: u64::from(location.column) };
-        let explanation = split(doc_comment(location)).0;
-        let (topic, part) = topics::position(built_ins, &expression, &place.file);
-        let title = topics::all(built_ins).nth(topic).map_or("", |(title, _)| title);
-        ([topic, order, part], Phrase { keyword, expression, explanation, topic: title, place })
-    })
+/// The phrase of a function, and the order of its topic, its keyword and its part of the topic.
+fn of(built_ins: BuiltIns, Function { keyword, pattern, location, .. }: Function) -> ([usize; 3], Phrase) {
+    let expression = readable(pattern.as_str());
+    let place = Place { file: Arc::new(PathBuf::from(location.path)), line: u64::from(location.line), column: u64::from(location.column) };
+    let explanation = split(doc_comment(location)).0;
+    let (topic, part) = topics::position(built_ins, &expression, &place.file);
+    let title = topics::all(built_ins).nth(topic).map_or("", |(title, _)| title);
+    ([topic, keyword as usize, part], Phrase { keyword: definitions::keyword(keyword), expression, explanation, topic: title, place })
 }
 
 pub(super) fn doc_comment(step: cucumber::step::Location) -> &'static str {

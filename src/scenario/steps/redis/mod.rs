@@ -10,6 +10,7 @@ use crate::{
         wait::{Look, Until},
     },
     manifest::{Object, json, roles::Data},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{live::volume_at, names},
@@ -66,6 +67,7 @@ fn no_setting(name: &str) -> Failure {
     Failure::violated(format!("Redis knows no setting {name}"))
 }
 
+declare!(redis_runs: StartsRedis, TakesManifestsAsWritten);
 /// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
 pub(super) async fn redis_runs(world: &mut World) -> Step {
@@ -74,6 +76,7 @@ pub(super) async fn redis_runs(world: &mut World) -> Step {
     world.redis_becomes_ready(None).await
 }
 
+declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten);
 /// The same for manifests with several Redis. Later steps speak of this workload or Compose service.
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> Step {
@@ -84,6 +87,7 @@ async fn this_redis_runs(world: &mut World, name: String) -> Step {
     world.redis_becomes_ready(None).await
 }
 
+declare!(the_manifests_are_applied: TakesManifestsAsWritten);
 /// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> Step {

@@ -105,7 +105,7 @@ impl World {
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
-    // The built-in documents speak of sets with Sentinels.
+    // The built-in documents promise Sentinels, so a set without them must not pass. A team may run plain replicas.
     let is_watched = world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty();
     let down_after = if is_watched { world.down_after().await? } else { Duration::ZERO };
     if world.run().await?.view().topology() == Topology::Cluster {

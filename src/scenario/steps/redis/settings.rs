@@ -3,6 +3,7 @@
 use crate::{
     base::wait::Look,
     manifest::{ManifestSet, Place, Quantity, roles},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{
@@ -100,6 +101,7 @@ async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) ->
     world.apply_with(".", step).await
 }
 
+declare!(redis_runs_with_these_settings: StartsRedis);
 /// Replaces lines of the Redis configuration by those below the step and waits until Redis is ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
@@ -107,6 +109,7 @@ async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step)
     world.runs_with_settings(step).await
 }
 
+declare!(redis_runs_from_the_variant_with_these_settings: StartsRedis, MayAddPods);
 /// Applies this overlay with the configuration lines below the step and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     base::wait::{Poll, poll},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         survival::unless_stalled,
@@ -20,6 +21,7 @@ use std::time::{Duration, Instant};
 /// The shortest time between two repetitions.
 const EVERY: Duration = Duration::from_millis(100);
 
+declare!(check: Lasts);
 /// Checks the answers to the last request, or a setting, a log, an object or a file. An error fits only if a step expects it.
 #[given(expr = "{part}{subject} {comparison}{wait}")]
 #[then(expr = "{part}{subject} {comparison}{wait}")]

@@ -10,6 +10,7 @@ mod send;
 
 use crate::{
     manifest::{ObjectKey, Place},
+    plan::spec::declare,
     scenario::{
         protocol::{Answered, Hidden},
         steps::{
@@ -57,6 +58,7 @@ struct Exchange {
     was_sent_alone: bool,
 }
 
+declare!(a_command_is_sent: SendsRedisCommand);
 /// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces `$KEY` in the command.
 #[given(expr = "{string} is sent to {addressee}{login}{repetition}")]
 #[when(expr = "{string} is sent to {addressee}{login}{repetition}")]
@@ -71,6 +73,7 @@ pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Ans
     Box::pin(request.send(world, patience)).await
 }
 
+declare!(a_request_is_sent: NeedsApplications);
 /// Sends an HTTP request with this method and path. A text below the step is the body, and a table has headers.
 #[given(expr = "{word} {string} is sent to the Service {string}{repetition}")]
 #[when(expr = "{word} {string} is sent to the Service {string}{repetition}")]
@@ -92,6 +95,7 @@ async fn a_request_is_sent(
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
 
+declare!(a_tool_is_called: NeedsApplications);
 /// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON, and a table has headers.
 #[given(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
 #[when(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
@@ -119,6 +123,7 @@ async fn a_command_is_run(world: &mut World, command: String, to: Addressee, rep
     exchange(world, Action::Shell { script: unescaped(&command), to }, repetition).await
 }
 
+declare!(a_command_is_run_here: MayAddPods, RunsLocalCommand);
 /// Runs a command with bash in the repository's root. `REDIS_URL` leads to the master, and the output is the answer.
 #[given(expr = "the command {string} is run on this machine{repetition}")]
 #[when(expr = "the command {string} is run on this machine{repetition}")]
@@ -130,6 +135,7 @@ async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command:
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
 
+declare!(a_job_is_run: RunsJob);
 /// Runs a new copy of it now, or a Compose service that ends. Its log is the answer, and its exit code the status.
 #[given(expr = "the Job {string} is run{repetition}")]
 #[when(expr = "the Job {string} is run{repetition}")]

@@ -4,7 +4,7 @@ mod procedure;
 
 use crate::{
     manifest::{ObjectKey, Place},
-    plan::mutants::Change,
+    plan::{mutants::Change, spec::declare},
     scenario::{
         runbook::{Block, Document, MarkdownError, Runbook},
         steps::{
@@ -26,6 +26,7 @@ use std::{
 /// The longest that one block may take: the time-outs that its own commands name stay below it.
 const LIMIT: Duration = Duration::from_secs(300);
 
+declare!(the_runbook_is_carried_out: MayAddPods, MayAddObjects, RunsRunbook);
 /// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
 #[given(expr = "the runbook's {string} procedure has been run")]
 #[when(expr = "the runbook's {string} procedure is run")]
@@ -57,6 +58,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     world.run_block(&format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
 }
 
+declare!(the_runbook_is_carried_out_in_a_copy: MayAddPods, MayAddObjects, RunsRunbook);
 /// Runs these commands of the `README.md` in a copy of the manifests, because they change files.
 #[when(expr = "the runbook's {string} procedure is run in a copy of the manifests")]
 async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> Step {
@@ -64,6 +66,7 @@ async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> 
     the_runbook_is_carried_out(world, id).await
 }
 
+declare!(the_document_s_commands_are_carried_out: MayAddPods, MayAddObjects, RunsDocString);
 /// Runs the shell commands below the step. In them, `kubectl` works on the cluster of this scenario, and `$REPOSITORY_ROOT` is set.
 #[when("the document's commands are run")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
@@ -212,6 +215,7 @@ fn runbook_root(runbook: &Path) -> PathBuf {
     tree.ancestors().nth(2).map_or_else(|| tree.clone(), Path::to_path_buf)
 }
 
+declare!(everything_is_deleted: InjectsFault);
 /// Deletes all keys in all databases, so that a later step can restore them.
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> Step {
@@ -223,6 +227,7 @@ async fn everything_is_deleted(world: &mut World) -> Step {
     Ok(())
 }
 
+declare!(the_dump_is_laid_into_the_data_directory: InjectsFault);
 /// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis loads it at its next start.
 #[when("the data is backed up and deleted, and the dump is copied into the data directory")]
 async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {

@@ -3,6 +3,7 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::roles::Server,
+    plan::spec::{Property, declare},
     scenario::steps::{Failure, Premise, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
     survival::{
         observation::{WriteOutcome, Writes},
@@ -22,6 +23,7 @@ pub(super) fn cli_flags(server: &Server, port: u16) -> String {
     format!("-p {port}{}", authority.unwrap_or_default())
 }
 
+declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString);
 /// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE` and `$REDIS_POD`.
 #[when("the document's procedure is run")]
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
@@ -97,6 +99,7 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     Ok(())
 }
 
+declare!(the_restore_works: ChecksRestore);
 /// Reads back all acknowledged writes after a restore. If the data was neither deleted nor replaced, the scenario is not tested.
 /// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
 /// Then run `CONFIG SET appendonly yes`.
@@ -105,6 +108,7 @@ async fn the_restore_works(world: &mut World) -> Step {
     check_restore(world, Failure::violated(IGNORED)).await
 }
 
+declare!(the_restore_works_or_is_ignored: ChecksRestore);
 /// For a document that gives no restore. If no write is back, the scenario is not tested; if only some are, it fails.
 /// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
 /// Then run `CONFIG SET appendonly yes`.
@@ -121,15 +125,9 @@ impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.
     /// Their writes are newer than the backup, so a restore that replaces the data loses them.
     pub(in crate::scenario::steps) async fn write_past_the_backup(&self, run: &Run) -> Step {
-        let mut checks = self
-            .stage
-            .case
-            .scenario
-            .steps
-            .iter()
-            .skip(self.step + 1)
-            .take_while(|step| crate::plan::spec::role(step) != gherkin::StepType::When);
-        if !self.grounds.data_was_deleted && checks.any(|step| step.value.starts_with("the restore brings back ")) {
+        let later = self.stage.case.scenario.steps.with_roles().skip(self.step + 1);
+        let mut checks = later.take_while(|(_, role)| *role != gherkin::StepType::When);
+        if !self.grounds.data_was_deleted && checks.any(|(step, _)| Property::ChecksRestore.is_of(step)) {
             run.start_clients().await?;
         }
         Ok(())

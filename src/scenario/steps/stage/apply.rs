@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Object, ObjectKey, Place},
     scenario::steps::{
-        Failure, Step,
+        Failure, Step, needs_applications,
         stage::{Stage, exporters, obstacles::needed},
     },
     targets::{Applied, Refusal, TargetError, WithoutProgram, apply_accepted},
@@ -120,8 +120,8 @@ impl Stage {
 
     /// Whether a step names a workload or sends to a Service. That application may need any other, so all start with Redis.
     fn names_an_application(&self) -> bool {
-        let words = ["the workload ", " is sent to the Service ", " is called at "];
-        let names_one = self.case.scenario.steps.iter().any(|step| words.iter().any(|words| step.value.contains(words)));
+        let names_one = self.case.scenario.steps.iter().any(needs_applications);
+        // The steps of a built-in system start its example servers when they need them. A team's steps cannot.
         !self.case.is_built_in() && (names_one || self.has_own_code())
     }
 

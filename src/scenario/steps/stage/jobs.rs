@@ -3,6 +3,7 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::{ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer},
+    plan::spec::Property,
     scenario::steps::{
         Failure, Step, World,
         stage::{
@@ -154,12 +155,9 @@ impl Stage {
     /// The Compose services that a step of the scenario runs as a job. Started with the others, they would run again at each exit.
     pub(super) fn services_run_as_jobs(&self) -> Step<Vec<ObjectKey>> {
         let (set, roles) = (self.set()?, self.roles()?);
-        let quoted = self.case.scenario.steps.iter().filter_map(|step| {
-            let rest = step.value.strip_prefix("the Job ").or_else(|| step.value.strip_prefix("the CronJob "))?;
-            rest.split(['"', '\'']).nth(1)
-        });
+        let names = self.case.scenario.steps.arguments(Property::RunsJob);
         // The step itself reports a name that means nothing.
-        let services = quoted.flat_map(|name| find(&set, name)).filter(|object| object.is_of_compose()).map(Object::key);
+        let services = names.flat_map(|name| find(&set, name)).filter(|object| object.is_of_compose()).map(Object::key);
         Ok(services.filter(|key| roles.servers().all(|server| server.id.workload != *key)).collect())
     }
 }

@@ -90,6 +90,7 @@ impl Stage {
             if fitted.as_ref().is_none_or(|fitted| fitted.json != object.json) {
                 stand_ins.originals.insert(key.clone(), object.clone());
             }
+            // No built-in guarantee needs a custom resource on the target. A team's scenario may.
             if fitted.is_none() || (is_custom && self.case.is_built_in()) {
                 stand_ins.unapplied.insert(key);
             }
@@ -137,6 +138,7 @@ impl Stage {
     /// The remarks of a target, with one line in place of those about unrelated objects that were applied for a user's own features.
     pub(super) fn condensed(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
+        // Only a team's scenario applies unrelated objects, because its steps may need any.
         let Some(set) = self.set.as_ref().filter(|_| !self.is_complete && !self.case.is_built_in()) else { return remarks };
         let workloads: Vec<ObjectKey> = set.workloads().map(|workload| workload.object.key()).collect();
         let mut unrelated = set.unrelated(&Roles::of(set), &workloads);

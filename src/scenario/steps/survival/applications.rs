@@ -11,8 +11,9 @@ use cucumber::{given, then};
 
 /// States the use for this scenario. It decides what later steps find.
 #[given(expr = "Redis is used as a {use}")]
-async fn redis_is_used_as(world: &mut World, kind: words::Use) {
+async fn redis_is_used_as(world: &mut World, kind: words::Use) -> Step {
     world.stage.stated_use = Some(kind.0);
+    Ok(())
 }
 
 /// Connects as each application of the manifests is configured to: with its address, its login and its labels.

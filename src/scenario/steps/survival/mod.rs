@@ -11,6 +11,7 @@ mod workers;
 
 use crate::{
     manifest::{Object, roles},
+    plan::spec::declare,
     report::evidence::Evidence,
     scenario::steps::{Failure, Step, World},
     survival,
@@ -117,12 +118,14 @@ impl From<survival::Error> for Failure {
     }
 }
 
+declare!(redis_runs_with_only_what_it_needs: StartsRedis, DeploysOneRedis);
 /// Applies only what Redis needs and waits until it has settled. Works for every topology; the scenario runs once for each Redis workload.
 #[given("Redis runs with only what it needs")]
 async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
     world.deploy_needed().await
 }
 
+declare!(it_happens: InjectsFault, InjectsEvent);
 /// Injects an event, such as `pod-deleted` or `failover`, while a client writes. `verify --help` lists all events.
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> Step {
@@ -130,6 +133,7 @@ async fn it_happens(world: &mut World, event: String) -> Step {
     if world.engine.impossible.is_some() { Ok(()) } else { world.inject_event(event).await }
 }
 
+declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
 /// Injects only the last fault of an event that has several, so that it meets the pods of the first start: of `failover`, the freeze.
 #[when(expr = "the last fault of {string} happens to it")]
 async fn its_last_fault_happens(world: &mut World, event: String) -> Step {

@@ -3,6 +3,7 @@
 use super::unless_stalled;
 use crate::{
     manifest::{Index, Object, ObjectKey, Workload, compose::UNBUILT_IMAGE},
+    plan::spec::{Property, declare},
     rules,
     rules::Facts,
     scenario::steps::{
@@ -79,8 +80,9 @@ impl World {
         Ok(reason.inspect(|reason| self.stage.case.subject.remark(format!("{} was left out: {reason}", object.key()))))
     }
 
-    /// The workload that a step names. A built-in guarantee means the one that runs its example server.
+    /// The workload that a step names.
     fn listener_named(&self, name: &str) -> Step<ObjectKey> {
+        // A team knows the names in its manifests. A built-in guarantee runs on any, and means the workload that runs its example server.
         if self.stage.case.is_built_in() {
             let example = self.stage.applied()?.fixtures.iter().find(|fixture| fixture.program == name);
             return example
@@ -92,8 +94,7 @@ impl World {
 
     /// Before the first fault, records how the workloads listen that later steps ask about.
     pub(crate) async fn watch_listeners(&mut self) -> Step {
-        let texts = self.stage.case.scenario.steps.iter().filter_map(|step| step.value.strip_prefix("the workload "));
-        let names = texts.filter_map(|text| Some(text.split_once(" listens again within ")?.0.trim_matches(['"', '\''])));
+        let names = self.stage.case.scenario.steps.arguments(Property::ChecksListener);
         let keys = names.map(|name| self.listener_named(name)).collect::<Step<BTreeSet<_>>>()?;
         if keys.is_empty() || self.run().await?.observation.borrow().listening.is_some() {
             return Ok(());
@@ -181,6 +182,7 @@ fn verdict(findings: &[Finding]) -> Step {
     Err(failure.standing_at(worst.place.clone()))
 }
 
+declare!(its_applications_run: StartsApplications);
 /// With `--run-applications`, starts the workloads that use this Redis and what they need, and waits until they listen.
 #[given("its applications run")]
 async fn its_applications_run(world: &mut World) -> Step {
@@ -218,6 +220,7 @@ async fn its_applications_run(world: &mut World) -> Step {
     if is_testable { Ok(()) } else { world.judge_listeners(&run, None) }
 }
 
+declare!(the_workload_listens_again: NeedsApplications, ChecksListener);
 /// It is blocked and subscribed as before the first fault, and stays so for 5 s. The time counts once Redis has recovered.
 /// Fix: Let {1} reconnect and subscribe again, or exit when it loses Redis.
 #[then(expr = "the workload {string} listens again within {duration}")]

@@ -7,7 +7,6 @@ mod settings;
 mod state;
 
 use crate::{
-    plan::spec::{definitions, expand},
     report::evidence::Evidence,
     scenario::{
         case::{Case, Places},
@@ -16,7 +15,6 @@ use crate::{
             data::Data,
             failure::{Failure, Step},
             faults::Timeline,
-            own::with_rust_steps,
             recommendations::Recommendations,
             stage::Stage,
             survival::Engine,
@@ -26,14 +24,10 @@ use crate::{
     targets::{ContainerRef, Target},
     verdicts::Outcome,
 };
-use cucumber::step::{Collection, Context, Location};
-use futures::future::LocalBoxFuture;
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 
 /// The state of one scenario.
-#[derive(cucumber::World)]
-#[world(init = Self::without_case)]
 pub struct World {
     pub(crate) stage: Stage,
     pub(super) data: Data,
@@ -74,22 +68,6 @@ impl World {
         }
     }
 
-    /// The function of each built-in step, also of those that are written in Gherkin, and of this program's steps in Rust.
-    #[must_use]
-    pub fn collection() -> Collection<Self> {
-        let mut all = <Self as cucumber::World>::collection();
-        for definition in definitions::built_in() {
-            let [line, column] = [definition.place.line, definition.place.column].map(|number| u32::try_from(number).unwrap_or_default());
-            let (location, pattern) = (Some(Location { path: definitions::BUILT_IN_FILE, line, column }), definition.pattern.clone());
-            all = match definition.keywords[0] {
-                "Given" => all.given(location, pattern, run_definition),
-                "When" => all.when(location, pattern, run_definition),
-                _ => all.then(location, pattern, run_definition),
-            };
-        }
-        with_rust_steps(all)
-    }
-
     /// Goes on to the step that has this index in the feature's scenario.
     pub(crate) fn go_to(&mut self, index: usize) {
         self.step = index + self.inserted;
@@ -98,11 +76,6 @@ impl World {
     /// The index of the present step in the feature's scenario.
     pub(crate) fn written_step(&self) -> usize {
         self.step - self.inserted
-    }
-
-    /// Cucumber's own runner makes worlds out of nothing; ours never asks for that.
-    fn without_case() -> anyhow::Result<Self> {
-        anyhow::bail!("a world belongs to a case: run features with `redis-conformance verify`")
     }
 
     /// Where this scenario's evidence goes.
@@ -190,15 +163,4 @@ impl World {
             (Ok(()), _) => outcome,
         }
     }
-}
-
-/// Runs a built-in definition in a scenario that a program has made. Those of features are expanded when they are read.
-fn run_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
-    Box::pin(async move {
-        let functions = World::collection();
-        for inner in expand([&step], &Arc::default(), &[]).expect("a built-in definition expands") {
-            let (function, _, _, context) = functions.find(&inner).ok().flatten().expect("a built-in definition has built-in steps");
-            function(world, context).await;
-        }
-    })
 }

@@ -3,6 +3,7 @@
 use super::tenants::Register;
 use crate::{
     manifest::{ManifestSet, Object, Place, words},
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     systems::mcp::workloads,
 };
@@ -49,6 +50,7 @@ fn set_database(object: &mut Object, database: u64) {
     }
 }
 
+declare!(a_server_is_added_from_the_template: MayAddObjects);
 /// Fills in `template/k8s/deployment.yaml` with this name, the next database and the next port, and applies it. No file is changed.
 #[when(expr = "the server {string} is added from the template")]
 async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> Step {

@@ -9,6 +9,7 @@ use crate::{
     plan::{
         built_in::BuiltIns,
         mutants::change::{self, NO_PERSISTENCE, SINGLE},
+        spec::declare,
     },
     scenario::steps::{
         Failure, Step, World,
@@ -156,6 +157,7 @@ pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> St
     Ok(())
 }
 
+declare!(the_manifests_of_the_variant: MayAddPods);
 /// Reads a variant of the config file, or an overlay, without applying it. A chart may render to nothing.
 #[given(expr = "the manifests of the variant {string}")]
 async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {

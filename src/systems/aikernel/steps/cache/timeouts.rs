@@ -2,6 +2,7 @@
 
 use super::{Service, Status, has_not_ended};
 use crate::{
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     survival::run::{FaultKind, Run},
 };
@@ -12,6 +13,7 @@ use std::time::Duration;
 /// What two busy cores add to a time-out.
 const SLACK: Duration = Duration::from_secs(1);
 
+declare!(clients_are_started_alone: MayAddPods);
 /// Applies this variant of the manifests without the workload that runs Redis.
 #[when(expr = "the clients of the variant {string} are started, and Redis is not")]
 async fn clients_are_started_alone(world: &mut World, variant: String) -> Step {
@@ -53,6 +55,7 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     Failure::all(failures)
 }
 
+declare!(every_redis_is_frozen: InjectsFault);
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
 #[when("every Redis is frozen")]
 async fn every_redis_is_frozen(world: &mut World) -> Step {

@@ -2,6 +2,7 @@
 
 use crate::{
     manifest::{ObjectKey, Place, Workload, json::list},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{Stage, variants::edit::put},
@@ -98,18 +99,21 @@ impl World {
     }
 }
 
+declare!(servers_have_no_settings: StartsRedis);
 /// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far as the defaults fit this Redis.
 #[given("Redis runs and the servers have no Redis settings")]
 async fn servers_have_no_settings(world: &mut World) -> Step {
     world.run_with_defaults(false).await
 }
 
+declare!(servers_have_the_variables_of_kubernetes: StartsRedis);
 /// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each Service are left.
 #[given("Redis runs and the servers have only the variables that Kubernetes sets")]
 async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> Step {
     world.run_with_defaults(true).await
 }
 
+declare!(servers_use_the_database: StartsRedis);
 /// Sets `REDIS_DB` to this number in the manifests before it applies them.
 #[given(expr = "Redis runs and the servers are set to use database {int}")]
 async fn servers_use_the_database(world: &mut World, number: u64) -> Step {

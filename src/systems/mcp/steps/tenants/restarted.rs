@@ -10,6 +10,7 @@ use super::{
 use crate::{
     base::wait::Look,
     manifest::words,
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{live::pods_of, variants::edit::put},
@@ -52,6 +53,7 @@ impl World {
     }
 }
 
+declare!(the_server_is_rolled_out: InjectsFault);
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
 #[when(expr = "the {string} server is rolled out")]
 async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
@@ -59,6 +61,7 @@ async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
     world.roll_out_servers(servers.into_iter().map(|server| (server, Map::new())).collect()).await
 }
 
+declare!(the_server_is_deleted: InjectsFault);
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
 #[when(expr = "the {string} server is deleted")]
 async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
@@ -70,6 +73,7 @@ async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
     Ok(())
 }
 
+declare!(the_server_is_killed: InjectsFault);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
 async fn the_server_is_killed(world: &mut World, server: String) -> Step {
@@ -81,6 +85,7 @@ async fn the_server_is_killed(world: &mut World, server: String) -> Step {
     Ok(())
 }
 
+declare!(the_server_is_restarted: InjectsFault);
 /// Ends an MCP server by SIGTERM, as `docker compose restart` does. The container restarts in the same pod.
 #[when(expr = "the {string} server is restarted")]
 async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
@@ -105,6 +110,7 @@ pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
     Ok(needs_config("the documents do not say which environment variables define a tenant", &sections))
 }
 
+declare!(the_server_has_a_tenant_in_its_environment: InjectsFault);
 /// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says, and waits for the new pod.
 #[when(expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}")]
 async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: String, tenant: String, text: String) -> Step {
@@ -130,6 +136,7 @@ async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: S
     }
 }
 
+declare!(redis_is_scaled_to_zero: InjectsFault, MayAddPods);
 /// Scales Redis to zero replicas and waits until its pod is gone.
 #[when("Redis is scaled to zero")]
 async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
@@ -149,6 +156,7 @@ async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
     world.stage.watch(world.stage.grace()? + world.stage.default_timeout(), "no pod of Redis".into(), is_gone).await
 }
 
+declare!(redis_is_scaled_up_again: MayAddPods);
 /// Scales Redis back to one replica and waits until it is ready.
 #[when("Redis is scaled up again")]
 async fn redis_is_scaled_up_again(world: &mut World) -> Step {

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     base::wait::{Look, Until},
+    plan::spec::declare,
     scenario::steps::{Failure, Premise, Step, World},
     survival::traffic::{Called, Load},
     systems::mcp::workloads::SERVERS,
@@ -265,6 +266,7 @@ async fn the_server_has_these_tenants(world: &mut World, server: String, count: 
     Ok(())
 }
 
+declare!(redis_takes_no_more_writes: InjectsFault);
 /// Makes Redis refuse every write. Reads still work.
 #[when("Redis takes no more writes")]
 async fn redis_takes_no_more_writes(world: &mut World) -> Step {

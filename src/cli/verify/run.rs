@@ -1,0 +1,283 @@
+//! The stages of `verify`, from its checked arguments to its exit code.
+
+use super::Verify;
+use crate::{
+    cli::{
+        Arguments, Problem,
+        cargo_test::Plan,
+        documents, keep,
+        output::{print, print_error},
+        own_code::serve,
+        progress::{shown, waits_sent},
+        session::Session,
+        shard::Split,
+        what::What,
+    },
+    config_file::Config,
+    plan::spec::Coverage,
+    report::{self, Extras, Format, HTML, Origin, Purpose, Run, Style, nearby},
+    rules,
+    scenario::{
+        case::{Case, Subject},
+        protocol::{Message, Request},
+        run::{Keeping, add_other_findings},
+        unmeasured::{Applications, Asked},
+    },
+    verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event},
+};
+use anyhow::Context as _;
+use std::{io, sync::Arc, thread::JoinHandle};
+use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
+
+impl Verify {
+    /// Runs within the node.
+    pub(in crate::cli) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+        let config = arguments.config()?;
+        if matches!(self.request, Some(Request::Serve)) {
+            return serve::run(self.what_runs(&config), &config);
+        }
+        let mut verification = Verification::open(self, arguments, config)?;
+        let mut selected = verification.settings.select_cases(&verification.session);
+        let results = verification.run_cases(&mut selected);
+        verification.session.finish();
+
+        let mut run = verification.judge(results, selected.shard.as_ref(), |event| self.allows(event) && !selected.skips(event));
+        verification.add_predictions_and_advice(&mut run, &selected.cases);
+        run.unmeasured = verification.why_unmeasured(&run, &selected);
+        // Added last: unlike other narrowed runs, the shards together answer for the whole.
+        run.limited_by.extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
+
+        let reported = verification.report(&run).map(|()| verification.offer_evidence());
+        verification.session.close().and(reported)?;
+        Ok(run.exit().exit)
+    }
+
+    /// The config file with the flags that override it.
+    fn configured(&self, mut config: Config) -> Config {
+        config.data_size = self.data_size.or(config.data_size);
+        config.data_budget = self.data_budget.or(config.data_budget);
+        config.uses = self.comparison().uses.unwrap_or(config.uses);
+        // A limit that is not met needs its cause.
+        config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
+        config
+    }
+
+    /// Which cases each shard has; `None` if this run has all.
+    fn split(&self, config: &Config) -> Result<Option<Split>, Problem> {
+        let Some(shard) = self.shard else { return Ok(None) };
+        self.with_all_cases(config, async |subjects, cases| {
+            let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
+            Ok(Split::of(shard, &cases).await.or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
+        })
+    }
+
+    fn writes_html(&self) -> bool {
+        self.format == HTML.name || self.reports.iter().any(|report| report.format.name == HTML.name)
+    }
+}
+
+/// What the flags and the config file ask for.
+struct Settings<'a> {
+    flags: &'a Verify,
+    arguments: &'a Arguments,
+    config: Config,
+    what: What,
+    split: Option<Split>,
+}
+
+/// The cases of this run.
+struct Selected {
+    cases: Vec<Case>,
+    of_other_shards: Vec<Case>,
+    shard: Option<ShardScope>,
+    /// The tests that they make up, if a test program started the run.
+    tests: Plan,
+}
+
+impl Selected {
+    fn skips(&self, event: Event) -> bool {
+        self.tests.skipped_events.contains(&event)
+    }
+}
+
+impl Settings<'_> {
+    fn open_session(&self) -> Result<Session, Problem> {
+        Session::open_for(
+            &self.what,
+            &self.config,
+            |runtime, events| self.show_progress(runtime, events),
+            self.flags.keep,
+            Keeping::at_most(if self.flags.keep { keep::MOST } else { 0 }),
+            |session| Some(self.select_cases(session).cases),
+        )
+    }
+
+    fn show_progress(&self, runtime: &Runtime, events: UnboundedReceiver<report::Event>) -> anyhow::Result<JoinHandle<()>> {
+        match self.flags.request {
+            Some(Request::Compare(_)) => waits_sent(runtime, events),
+            _ => shown(runtime, events, self.arguments.color),
+        }
+    }
+
+    fn select_cases(&self, session: &Session) -> Selected {
+        let mut cases = session.wait_for(self.flags.cases(&session.subjects, &self.config));
+        let of_other_shards = self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
+        let shard = self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
+        let tests = Plan::select(self.flags.tests(), &self.what.place, &mut cases);
+        Selected { cases, of_other_shards, shard, tests }
+    }
+}
+
+/// A run whose manifests and features are read, and whose target is ready.
+struct Verification<'a> {
+    settings: Settings<'a>,
+    session: Session,
+    coverage: Vec<Coverage>,
+    origins: Vec<Origin>,
+}
+
+impl<'a> Verification<'a> {
+    fn open(flags: &'a Verify, arguments: &'a Arguments, config: Config) -> Result<Self, Problem> {
+        let config = flags.configured(config);
+        let documents = flags.documents(&config)?;
+        let settings = Settings { flags, arguments, what: flags.what_runs(&config), split: flags.split(&config)?, config };
+        let session = settings.open_session()?;
+        let coverage = documents::coverage(&session, documents);
+        let origins = if flags.writes_html() { session.origins(&settings.what) } else { Vec::new() };
+        Ok(Self { settings, session, coverage, origins })
+    }
+
+    /// Gives the results in the order of the cases. As each one comes, a cluster may shrink and a test program gets its outcome.
+    fn run_cases(&self, Selected { cases, shard, tests, .. }: &mut Selected) -> Vec<ScenarioResult> {
+        let session = &self.session;
+        let mut demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
+        session.try_cases_reporting(Purpose::Verify, cases, &mut |index, result| {
+            if let Some(demand) = &mut demand {
+                demand.finish(index);
+                session.announce(demand);
+            }
+            self.send_to_test_program(tests, index, &cases[index], result, shard.as_ref());
+        })
+    }
+
+    fn send_to_test_program(&self, tests: &mut Plan, index: usize, case: &Case, result: &ScenarioResult, shard: Option<&ShardScope>) {
+        let is_its_event = |event| case.tagged_event() == Some(event);
+        if let Err(error) = tests.record(index, result, |results| self.judge(results, shard, is_its_event)) {
+            print_error(&format!("error: the test program takes no more results: {error}"));
+            self.session.cancel.cancel();
+        }
+    }
+
+    /// The run that these results make, held to the limits. Only the `selected` events can be required.
+    fn judge(&self, results: Vec<ScenarioResult>, shard: Option<&ShardScope>, selected: impl Fn(Event) -> bool) -> Run {
+        let Settings { flags, arguments, config, .. } = &self.settings;
+        let verdict = self.verdict(results, shard);
+        let mut run = self.session.run(&flags.what(config), arguments.config.as_deref(), self.session.clock.elapsed(), verdict);
+        run.strict = flags.strict;
+        run.required = flags.required.iter().copied().filter(|event| selected(*event)).collect();
+        run.chosen_by.extend(flags.documents.arguments());
+        run.limited_by.extend(flags.selection());
+        flags.limits.enforce(&mut run, &self.session, config, selected);
+        for (flag, size) in [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)] {
+            run.chosen_by.extend(size.iter().flat_map(|size| [flag.to_owned(), size.as_u64().to_string()]));
+        }
+        run
+    }
+
+    fn verdict(&self, results: Vec<ScenarioResult>, shard: Option<&ShardScope>) -> Verdict {
+        let subjects = &self.session.subjects.all;
+        let mut verdict = Verdict { shard: shard.cloned(), ..self.session.verdict(results) };
+        verdict.excuse_other_applications(subjects.iter().any(|subject| subject.names_applications()));
+        if !self.settings.config.all_findings {
+            rules::fold_losses(&mut verdict);
+        }
+        for subject in subjects {
+            verdict.add_untested(&subject.system.name, subject.untested());
+        }
+        self.coverage.iter().for_each(|coverage| verdict.cite(coverage));
+        verdict.remarks.extend(crowded(&verdict));
+        verdict
+    }
+
+    /// Adds what the rules find in a system beside its guarantees, and tries the advice of all findings in memory.
+    fn add_predictions_and_advice(&self, run: &mut Run, cases: &[Case]) {
+        // `cargo test` has a test for each guarantee, and none for the rest.
+        if self.settings.flags.is_comparison() || self.settings.flags.is_cargo_test() {
+            return;
+        }
+        let session = &self.session;
+        let mut readers = Vec::new();
+        for subject in session.subjects.all.iter().filter(|subject| cases_of(subject, cases).next().is_some()) {
+            if !cases_of(subject, cases).all(Case::is_generic) {
+                session.wait_for(add_other_findings(&mut run.verdict, subject, session.redactor(), run.limited_by.is_empty()));
+            }
+            readers.extend(session.wait_for(subject.reader(session.redactor())));
+        }
+        rules::try_advice(&readers, &self.settings.config, run.verdict.findings_mut());
+    }
+
+    fn why_unmeasured(&self, run: &Run, selected: &Selected) -> Option<String> {
+        let Settings { flags, what, split, .. } = &self.settings;
+        let asked = Asked {
+            limit: flags.limits.given().next().map(|(flag, _)| flag),
+            upgrade: flags.from.is_some() && flags.takes_defaults(),
+            applications: match &what.applications {
+                Some(names) if flags.applications.workloads.is_some() => Applications::OfFlag(names),
+                Some(names) => Applications::OfConfigFile(names),
+                None => Applications::None,
+            },
+            is_narrowed: !run.limited_by.is_empty(),
+            has_skipped_events: !selected.tests.skipped_events.is_empty(),
+            doubt_about_shards: split.as_ref().and_then(|split| split.unread.as_deref()),
+        };
+        let cases = [&selected.cases[..], &selected.of_other_shards].concat();
+        self.session.wait_for(asked.why_unmeasured(&self.session.subjects, &cases, &run.verdict))
+    }
+
+    /// Writes the report to standard output or to the caller, and to the files of `--report`.
+    fn report(&mut self, run: &Run) -> Result<(), Problem> {
+        let flags = self.settings.flags;
+        documents::redact(&self.session, &mut self.coverage);
+        let extras = Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
+        let style = Style::of(&io::stdout(), self.settings.arguments.color);
+        let text = || Format::named(&flags.format).map(|format| format.render_with(run, extras, &style)).unwrap_or_default();
+        match &flags.request {
+            None => print(&text())?,
+            Some(Request::Tests(_) | Request::Serve) => send(&Message::Report(text()))?,
+            Some(Request::Compare(_)) => {
+                send(&Message::Finished { results: self.session.results(&run.verdict), reason: run.exit().reason })?
+            }
+        }
+        for report in &flags.reports {
+            report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
+        }
+        Ok(())
+    }
+
+    /// Names the folder of the evidence. With `--keep`, it then waits for Ctrl-C.
+    fn offer_evidence(&self) {
+        if self.session.subjects.all.is_empty() {
+            return;
+        }
+        print_error(&format!("evidence: {}", nearby(self.session.folder())));
+        if self.settings.flags.keep {
+            keep::hold(&self.session, &Style::of(&io::stderr(), self.settings.arguments.color));
+        }
+    }
+}
+
+fn cases_of<'c>(subject: &Arc<Subject>, cases: &'c [Case]) -> impl Iterator<Item = &'c Case> {
+    cases.iter().filter(move |case| Arc::ptr_eq(&case.subject, subject))
+}
+
+fn send(message: &Message) -> anyhow::Result<()> {
+    message.send().context("standard output cannot be written to")
+}
+
+/// What must be known of measured outages where others took of the same machine.
+fn crowded(verdict: &Verdict) -> Option<String> {
+    let beside = verdict.beside_outages();
+    let remark =
+        || format!("up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1");
+    (beside > 0).then(remark)
+}

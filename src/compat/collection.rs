@@ -1,0 +1,68 @@
+//! The steps as a collection of Cucumber, whose functions return nothing and fail by a panic. The runner uses none of this.
+
+use crate::scenario::steps::{BoundStep, Failure, Function, World};
+use cucumber::{
+    gherkin::StepType,
+    step::{Collection, Context},
+};
+use futures::future::LocalBoxFuture;
+use std::{cell::RefCell, panic::resume_unwind};
+
+tokio::task_local! {
+    static LAST_FAILURE: RefCell<Option<Failure>>;
+}
+
+/// Lets [`Failure::take`] find the failures of the functions of [`World::collection`] that this future calls.
+pub async fn within_scenario<F: Future>(scenario: F) -> F::Output {
+    LAST_FAILURE.scope(RefCell::new(None), scenario).await
+}
+
+impl Failure {
+    /// Takes the failure of the step that has just ended.
+    #[must_use]
+    pub fn take() -> Option<Self> {
+        LAST_FAILURE.try_with(RefCell::take).ok().flatten()
+    }
+
+    /// Whether there is one to take.
+    #[must_use]
+    pub fn is_pending() -> bool {
+        LAST_FAILURE.try_with(|last| last.borrow().is_some()).unwrap_or(false)
+    }
+}
+
+impl World {
+    /// The function of each built-in step, also of those that are written in Gherkin, and of this program's steps in Rust.
+    #[must_use]
+    pub fn collection() -> Collection<Self> {
+        let mut all = Collection::new();
+        for Function { keyword, pattern, location, .. } in Function::all() {
+            all = match keyword {
+                StepType::Given => all.given(Some(location), pattern.clone(), call_or_panic),
+                StepType::When => all.when(Some(location), pattern.clone(), call_or_panic),
+                StepType::Then => all.then(Some(location), pattern.clone(), call_or_panic),
+            };
+        }
+        all
+    }
+}
+
+impl cucumber::World for World {
+    type Error = anyhow::Error;
+
+    async fn new() -> anyhow::Result<Self> {
+        anyhow::bail!("a world belongs to a case: run features with `redis-conformance verify`")
+    }
+}
+
+fn call_or_panic(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
+    Box::pin(async move {
+        let bound = BoundStep::of(&step).ok().flatten().expect("the collection has found one function");
+        if let Err(failure) = bound.call(world).await {
+            let text = failure.to_string();
+            // Outside `within_scenario`, the caller wants only the text.
+            let _outside = LAST_FAILURE.try_with(|last| last.replace(Some(failure)));
+            resume_unwind(Box::new(text));
+        }
+    })
+}

@@ -1,0 +1,162 @@
+//! What a built-in step declares about itself. Code that must know a step before it runs asks for a property, and never reads its text.
+
+use cucumber::gherkin::{Step, StepType};
+use cucumber_rs::codegen::{Regex, inventory};
+use std::{collections::HashMap, sync::LazyLock};
+
+/// Something that is true of a step. A `Given` or `When` without any may change its own deployment, and nothing else.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Property {
+    /// It deploys the manifests and waits for Redis.
+    StartsRedis,
+    /// It reads or deploys the manifests without a change. Its failure blocks every guarantee.
+    TakesManifestsAsWritten,
+    /// It deploys one Redis with what it needs, and not the whole system.
+    DeploysOneRedis,
+    /// It starts the applications of that Redis.
+    StartsApplications,
+    /// It uses an application, so all of them start with Redis.
+    NeedsApplications,
+    /// It needs no target.
+    OnlyReads,
+    /// It checks nothing, and makes warnings of later failures.
+    BeginsRecommendations,
+
+    /// It breaks something on purpose.
+    InjectsFault,
+    /// It injects the event that its first argument names.
+    InjectsEvent,
+    /// It injects only the last fault of that event.
+    InjectsEndOfEvent,
+    /// It counts nodes or takes them away, so the cluster must keep all of them.
+    NeedsNodes,
+    /// No other scenario may run on the cluster meanwhile.
+    DisturbsCluster,
+    /// It may start more pods than the manifests have.
+    MayAddPods,
+    /// It may apply objects that no manifest has. After it, the dry run calls none missing.
+    MayAddObjects,
+
+    /// It runs its first argument on this machine. `gate` admits the step if the base has it.
+    RunsLocalCommand,
+    /// It runs its doc string as a script. `gate` admits the script if the base has it.
+    RunsDocString,
+    /// It runs a block of a README. `gate` admits the blocks that the base has.
+    RunsRunbook,
+    /// It runs the Job or Compose service that its first argument names.
+    RunsJob,
+    /// It sends a Redis command to an addressee.
+    SendsRedisCommand,
+
+    /// Its last argument may say how long it takes.
+    Lasts,
+    /// It only lets time pass.
+    OnlyWaits,
+
+    /// It gives a metric a value for the alerts.
+    StatesMetric,
+    /// It checks a restore, so clients must write after the backup.
+    ChecksRestore,
+    /// Its first argument is the time whose writes may be lost, so some must be older at the fault.
+    LimitsLoss,
+    /// It checks the workload that its first argument names, which must be watched before the fault.
+    ChecksListener,
+}
+
+/// States the properties of a step function of this module: `declare!(redis_is_rolled_out: InjectsFault);`.
+macro_rules! declare {
+    ($function:ident: $($property:ident),+) => {
+        ::cucumber_rs::codegen::submit!({
+            let _must_exist = $function;
+            $crate::plan::spec::Declaration {
+                function: concat!(module_path!(), "::", stringify!($function)),
+                properties: &[$($crate::plan::spec::Property::$property),+],
+            }
+        });
+    };
+}
+pub(crate) use declare;
+
+/// What `declare!` registers.
+pub(crate) struct Declaration {
+    /// The path of the step function.
+    pub(crate) function: &'static str,
+    pub(crate) properties: &'static [Property],
+}
+
+/// What `#[given]`, `#[when]` or `#[then]` registers about the text of a step.
+pub(crate) struct Wording {
+    /// The path of the step function.
+    pub(crate) function: &'static str,
+    pub(crate) keyword: StepType,
+    pub(crate) pattern: &'static LazyLock<Regex>,
+}
+
+inventory::collect!(Declaration);
+inventory::collect!(Wording);
+
+static WORDINGS: LazyLock<HashMap<Property, Vec<&Wording>>> = LazyLock::new(wordings_by_property);
+
+fn wordings_by_property() -> HashMap<Property, Vec<&'static Wording>> {
+    let mut all = HashMap::<_, Vec<_>>::new();
+    for declaration in inventory::iter::<Declaration> {
+        let wordings: Vec<_> = inventory::iter::<Wording>.into_iter().filter(|wording| wording.function == declaration.function).collect();
+        assert!(!wordings.is_empty(), "{} declares properties and is no step", declaration.function);
+        for property in declaration.properties {
+            all.entry(*property).or_default().extend(wordings.iter().copied());
+        }
+    }
+    all
+}
+
+impl Property {
+    /// Whether the step has this property.
+    pub(crate) fn is_of(self, step: &Step) -> bool {
+        self.wording(step).is_some()
+    }
+
+    /// The first argument of a step that has this property. A string is without its quotes.
+    pub(crate) fn first_argument(self, step: &Step) -> Option<&str> {
+        self.arguments(step)?.first().copied()
+    }
+
+    /// The same for the last one.
+    pub(crate) fn last_argument(self, step: &Step) -> Option<&str> {
+        self.arguments(step)?.pop()
+    }
+
+    fn arguments(self, step: &Step) -> Option<Vec<&str>> {
+        let groups = self.wording(step)?.pattern.captures(&step.value)?;
+        // A string has a group for each kind of quotes, of which one matches.
+        Some(groups.iter().skip(1).flatten().map(|group| group.as_str()).collect())
+    }
+
+    fn wording(self, step: &Step) -> Option<&'static Wording> {
+        WORDINGS.get(&self)?.iter().copied().find(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn when(text: &str) -> Step {
+        Step::builder().keyword(String::new()).ty(StepType::When).value(text.into()).build()
+    }
+
+    #[rstest::rstest]
+    #[case("the node of the master is lost", true)]
+    #[case::words_in_an_argument("\"ECHO the node of Redis is lost\" is sent to Redis", false)]
+    #[case::undefined("the node of the shop burns", false)]
+    fn a_property_belongs_to_the_function_and_not_to_words(#[case] text: &str, #[case] expected: bool) {
+        assert_eq!(Property::DisturbsCluster.is_of(&when(text)), expected);
+    }
+
+    #[rstest::rstest]
+    #[case("the Job \"backup\" is run", Some("backup"))]
+    #[case("the CronJob 'backup' is run 2 times", Some("backup"))]
+    #[case("the workload \"backup\" is killed", None)]
+    fn each_wording_of_a_function_gives_its_argument(#[case] text: &str, #[case] expected: Option<&str>) {
+        assert_eq!(Property::RunsJob.first_argument(&when(text)), expected);
+    }
+}

@@ -1,0 +1,173 @@
+//! Takes one case from an empty world to its result.
+
+use super::{
+    NOTHING_TO_CHANGE, Runner, answer,
+    attempt::{Attempt, Retry},
+    blocking,
+    end::End,
+    files, left_alone, tick,
+};
+use crate::{
+    base::wait::{pause, watched},
+    report::{
+        Event,
+        evidence::{self, Evidence, EvidenceError},
+    },
+    scenario::{
+        case::{Case, Places},
+        steps::{Circumstance, Failure, World},
+    },
+    verdicts::{Outcome, ScenarioResult},
+};
+use futures::FutureExt as _;
+use std::{
+    cell::RefCell,
+    slice,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// How long an interrupted scenario may collect its evidence.
+const LAST_EVIDENCE: Duration = Duration::from_millis(500);
+
+/// What has become of the deployment after its scenario.
+enum Teardown<'r> {
+    Done,
+    /// It stays up for the user.
+    Kept,
+    /// The run was interrupted. It joins these worlds, which go down after the report.
+    Postponed(&'r RefCell<Vec<World>>),
+}
+
+impl Runner {
+    /// Gives the result of the case, or the attempt for the next round.
+    pub(super) async fn case(&self, attempt: &Attempt, case: &Case, places: &Arc<Places>) -> Result<ScenarioResult, Attempt> {
+        let index = attempt.index;
+        let began = Instant::now();
+        self.emit(Event::ScenarioStarted { index });
+        let mut world = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
+            Ok(evidence) => World::of(case.clone(), Arc::clone(places), evidence),
+            Err(error) => return Ok(self.finish_without_evidence(index, case, places, error).await),
+        };
+
+        // Find the outcome.
+        let mut end = self.steps(index, case, &mut world).await;
+        files::judge(case, &mut world, &mut end).await;
+        self.earn_tick(index, case, &mut world, &mut end).await;
+        if let Some(limit) = world.discard_if_limited().await {
+            end.discard(limit);
+        }
+
+        // Take what only the running deployment can tell, and take it down.
+        let mut retry = attempt.retry(case, &mut world, &end).await;
+        self.gather_evidence(&mut world).await;
+        retry.take_if(|_| self.cancel.is_cancelled());
+        let teardown = self.tear_down(case, places, &mut world, &mut end, retry.is_none()).await;
+
+        // Write the result.
+        require_mutation(case, &world, &mut end);
+        let mut result = ScenarioResult { retried: attempt.stalled.clone(), ..self.result(case, end.outcome.clone(), began) };
+        complete_result(case, &mut world, end, &mut result);
+        self.close_evidence(world.evidence(), &mut result).await;
+        match retry {
+            Some(retry) => Err(self.run_again(attempt, retry)),
+            None => Ok(self.finish(index, result, world, &teardown)),
+        }
+    }
+
+    /// If all steps have passed, asks the questions about the whole run.
+    async fn earn_tick(&self, index: usize, case: &Case, world: &mut World, end: &mut End) {
+        if end.outcome != Outcome::Passed {
+            return;
+        }
+        let earned = tokio::select! {
+            biased;
+            earned = watched(self.waits_of(index), tick::earn(case, world)) => earned,
+            () = self.cancel.cancelled() => Err(Failure::skipped("interrupted after the last step")),
+        };
+        match earned {
+            Ok(tick) => end.tick = tick,
+            Err(failure) => end.fail(failure),
+        }
+    }
+
+    async fn gather_evidence(&self, world: &mut World) {
+        tokio::select! {
+            () = world.gather() => {}
+            () = self.cancel.cancelled().then(|()| pause(LAST_EVIDENCE)) => {}
+        }
+    }
+
+    async fn tear_down(&self, case: &Case, places: &Places, world: &mut World, end: &mut End, is_last_attempt: bool) -> Teardown<'_> {
+        if is_last_attempt && self.keeping.takes(case, &end.outcome, world.stands(), places.are_waited_for()) {
+            return Teardown::Kept;
+        }
+        if let Some(worlds) = self.keeping.interrupted().filter(|_| self.cancel.is_cancelled()) {
+            return Teardown::Postponed(worlds);
+        }
+        end.outcome = world.leave(end.outcome.clone()).await;
+        Teardown::Done
+    }
+
+    /// Takes the secrets out of the result, and writes it.
+    async fn close_evidence(&self, evidence: &Evidence, result: &mut ScenarioResult) {
+        evidence::redact(self.store.redactor(), result);
+        if let Err(error) = evidence.close(result).await
+            // A proof that cannot be shown is none, but a violation stays one.
+            && !matches!(result.outcome, Outcome::Failed { .. })
+        {
+            result.outcome = without_evidence("writing the evidence", error);
+        }
+    }
+
+    fn run_again(&self, attempt: &Attempt, retry: Retry) -> Attempt {
+        self.emit(Event::StepStarted { index: attempt.index, text: retry.status().to_owned() });
+        attempt.next(retry)
+    }
+
+    fn finish(&self, index: usize, result: ScenarioResult, world: World, teardown: &Teardown<'_>) -> ScenarioResult {
+        self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+        match teardown {
+            Teardown::Done => {}
+            Teardown::Kept => self.keeping.keep(result.clone(), world),
+            Teardown::Postponed(worlds) => worlds.borrow_mut().push(world),
+        }
+        result
+    }
+
+    async fn finish_without_evidence(&self, index: usize, case: &Case, places: &Places, error: EvidenceError) -> ScenarioResult {
+        let result = self.result(case, left_alone(places, case, without_evidence("", error)).await, Instant::now());
+        self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
+        result
+    }
+}
+
+fn without_evidence(step: &str, error: EvidenceError) -> Outcome {
+    Outcome::Broken { step: step.to_owned(), message: format!("{:#}", anyhow::Error::from(error)) }
+}
+
+/// A verdict says nothing about a mutant that has changed nothing.
+fn require_mutation(case: &Case, world: &World, end: &mut End) {
+    let has_verdict = matches!(end.outcome, Outcome::Passed | Outcome::Failed { .. });
+    if has_verdict && case.mutant.is_some() && !world.mutated() {
+        end.outcome = Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() };
+    }
+}
+
+/// Adds how the scenario ended, what its steps have left in the world, and the advice.
+fn complete_result(case: &Case, world: &mut World, end: End, result: &mut ScenarioResult) {
+    let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
+    let old_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
+    end.add_to(result);
+    blocking::mark(slice::from_ref(case), slice::from_mut(result));
+    result.evidence = Some(world.evidence().folder().to_path_buf());
+    result.notes = world.notes();
+    result.findings.extend(world.warnings());
+    result.fixtures = world.fixtures();
+    result.history = world.history().map(Box::new);
+    result.survival = world.event_row(result).map(Box::new);
+    if let Some(survival) = &mut result.survival {
+        survival.details.old_do_not_run = old_do_not_run;
+    }
+    answer::complete(case, result, advice);
+}

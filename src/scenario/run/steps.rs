@@ -1,0 +1,111 @@
+//! Runs the steps of one scenario, until one fails.
+
+use super::{Runner, binding, end::End};
+use crate::{
+    base::wait::{pause, watched},
+    plan::spec::{Property, Scenario},
+    report::Event,
+    scenario::{
+        case::Case,
+        steps::{BoundStep, Failure, Step, World, fix_of_step},
+    },
+    verdicts::{Cause, Outcome},
+};
+use cucumber::gherkin::StepType;
+use serde_json::json;
+use std::{ops::ControlFlow, time::Instant};
+
+impl Runner {
+    /// `index` is that of the case.
+    pub(super) async fn steps(&self, index: usize, case: &Case, world: &mut World) -> End {
+        let scenario = case.scenario.as_ref();
+        if scenario.steps.is_empty() {
+            return end_of_draft(scenario);
+        }
+        self.learn_secrets(scenario);
+        let steps = match binding::bind(case) {
+            Ok(steps) => steps,
+            Err(outcome) => return End::new(outcome),
+        };
+        let mut end = End::new(Outcome::Passed);
+        for (number, step) in steps.iter().enumerate() {
+            self.announce(index, scenario, number, world).await;
+            world.go_to(number);
+            let began = Instant::now();
+            let Some(result) = self.call(index, step, world).await else {
+                end.outcome = Outcome::Skipped { reason: format!("interrupted while: {}", scenario.written(number)) };
+                break;
+            };
+            end.record_step(scenario, number, began.elapsed());
+            if let Err(failure) = result
+                && fail_or_warn(scenario, number, explain(world, step, failure), world, &mut end).is_break()
+            {
+                break;
+            }
+        }
+        end
+    }
+
+    /// A step may hold a password.
+    fn learn_secrets(&self, scenario: &Scenario) {
+        for line in (0..scenario.steps.len()).flat_map(|number| scenario.lines(number)) {
+            self.store.redactor().learn_from_output(line.step().as_bytes());
+        }
+    }
+
+    /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy deployment for a moment.
+    async fn announce(&self, index: usize, scenario: &Scenario, number: usize, world: &World) {
+        if !self.calm.is_zero() && Property::InjectsFault.is_of(&scenario.steps[number]) {
+            tokio::select! {
+                () = pause(self.calm) => {}
+                never = self.follow(index, world.clients()) => match never {},
+            }
+        }
+        if !scenario.continues(number) {
+            let text = scenario.written(number);
+            self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
+            world.evidence().timeline("step", json!({ "text": text }));
+        }
+        if let [_, .., inner] = &scenario.lines(number)[..] {
+            world.evidence().timeline("inner-step", json!({ "text": inner.step() }));
+        }
+    }
+
+    /// Calls the function of the step, and reports its waits and its clients meanwhile. `None` if the run is interrupted.
+    async fn call(&self, index: usize, step: &BoundStep, world: &mut World) -> Option<Step> {
+        let clients = world.clients();
+        tokio::select! {
+            result = watched(self.waits_of(index), step.call(world)) => Some(result),
+            () = self.cancel.cancelled() => None,
+            never = self.follow(index, clients) => match never {},
+        }
+    }
+}
+
+fn end_of_draft(scenario: &Scenario) -> End {
+    let text = format!("the Rule at {}:{} is a draft; add a scenario that proves it", scenario.place.file.display(), scenario.place.line);
+    let mut end = End::new(Outcome::Passed);
+    // As a cause, it is not taken for that of another draft.
+    end.fail(Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() }));
+    end
+}
+
+/// The failure in the light of the stand-ins, with the fix that its step names.
+pub(super) fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
+    world.explained(failure).or_fixed_by(world.fitting(&fix_of_step(step)))
+}
+
+/// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.
+fn fail_or_warn(scenario: &Scenario, number: usize, failure: Failure, world: &mut World, end: &mut End) -> ControlFlow<()> {
+    let is_required = Property::TakesManifestsAsWritten.is_of(&scenario.steps[number]);
+    let warned = if is_required { Err(failure) } else { world.warn_if_recommended(failure) };
+    match warned {
+        Ok(()) if scenario.steps.role(number) == StepType::Then => ControlFlow::Continue(()),
+        // The remaining steps need what this one was to set up.
+        Ok(()) => ControlFlow::Break(()),
+        Err(failure) => {
+            end.fail_at(scenario, number, failure);
+            ControlFlow::Break(())
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Finds the function of a step, and calls it.
+
+use super::{
+    Failure, RustStep, Step, World, call_rust_step,
+    codegen::{Attribute, Call, Regex, inventory},
+    rust_steps,
+};
+use crate::plan::spec::{
+    definitions::{self, Definition},
+    expand,
+};
+use cucumber::{
+    gherkin::{self, StepType},
+    step::{AmbiguousMatchError, Context, Location},
+};
+use futures::{FutureExt as _, future::LocalBoxFuture};
+use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
+
+/// A step function with one of its wordings.
+#[derive(Clone, Copy)]
+pub(crate) struct Function {
+    pub(crate) keyword: StepType,
+    pub(crate) pattern: &'static Regex,
+    pub(crate) location: Location,
+    call: Call,
+}
+
+impl Function {
+    /// The built-in steps, also those that are written in Gherkin, and this program's steps in Rust.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let definitions = definitions::built_in().iter().flat_map(Self::of_definition);
+        Self::with_attributes().chain(definitions).chain(rust_steps().iter().filter_map(Self::of_rust_step))
+    }
+
+    /// Those under `#[given]`, `#[when]` and `#[then]`.
+    pub(super) fn with_attributes() -> impl Iterator<Item = Self> {
+        inventory::iter::<Attribute>.into_iter().map(Self::of_attribute)
+    }
+
+    fn of_attribute(attribute: &'static Attribute) -> Self {
+        Self { keyword: attribute.keyword, pattern: attribute.pattern, location: attribute.location, call: attribute.call }
+    }
+
+    fn of_definition(definition: &'static Definition) -> impl Iterator<Item = Self> {
+        let line = u32::try_from(definition.place.line).unwrap_or_default();
+        let column = u32::try_from(definition.place.column).unwrap_or_default();
+        let location = Location { path: definitions::BUILT_IN_FILE, line, column };
+        let keywords = [StepType::Given, StepType::When, StepType::Then].into_iter();
+        let keywords = keywords.filter(|keyword| definition.keywords.contains(&definitions::keyword(*keyword)));
+        keywords.map(move |keyword| Self { keyword, pattern: &definition.pattern, location, call: call_definition })
+    }
+
+    /// `None` if its expression is not valid, which ends the run before any scenario.
+    fn of_rust_step(step: &'static RustStep) -> Option<Self> {
+        let location = Location { path: step.location.file(), line: step.location.line(), column: step.location.column() };
+        Some(Self { keyword: step.keyword, pattern: step.pattern().ok()?, location, call: call_rust_step })
+    }
+
+    pub(super) fn matches(&self, step: &gherkin::Step) -> bool {
+        self.keyword == step.ty && self.pattern.is_match(&step.value)
+    }
+
+    fn bind(self, step: &gherkin::Step) -> Option<BoundStep> {
+        let groups = self.pattern.captures(&step.value)?;
+        let names = self.pattern.capture_names().map(|name| name.map(str::to_owned));
+        let values = groups.iter().map(|group| group.map_or("", |group| group.as_str()).to_owned());
+        Some(BoundStep { function: self, context: Context { step: step.clone(), matches: names.zip(values).collect() } })
+    }
+}
+
+/// A step of a scenario with its function and its arguments.
+pub(crate) struct BoundStep {
+    pub(super) function: Function,
+    pub(super) context: Context,
+}
+
+impl BoundStep {
+    /// `None` if the step is undefined.
+    ///
+    /// # Errors
+    /// Several functions match it.
+    pub(crate) fn of(step: &gherkin::Step) -> Result<Option<Self>, AmbiguousMatchError> {
+        let mut matching: Vec<Function> = Function::all().filter(|function| function.matches(step)).collect();
+        if matching.len() < 2 {
+            return Ok(matching.pop().and_then(|function| function.bind(step)));
+        }
+        matching.sort_by_key(|function| (function.pattern.as_str(), function.location));
+        let possible_matches = matching.iter().map(|function| (function.pattern.clone().into(), Some(function.location))).collect();
+        Err(AmbiguousMatchError { possible_matches })
+    }
+
+    /// Calls the function. A panic is a bug, which the panic hook reports; the scenario is still taken down.
+    pub(crate) async fn call(&self, world: &mut World) -> Step {
+        let called = AssertUnwindSafe((self.function.call)(world, self.context.clone())).catch_unwind().await;
+        called.unwrap_or_else(|panic| Err(Failure::broken(panic_message(panic.as_ref()))))
+    }
+}
+
+/// Runs a built-in definition in a scenario that a program has made. Those of features are expanded when they are read.
+fn call_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
+    Box::pin(async move {
+        for inner in &expand([&step], &Arc::default(), &[]).expect("a built-in definition expands") {
+            BoundStep::of(inner).ok().flatten().expect("a built-in definition has built-in steps").call(world).await?;
+        }
+        Ok(())
+    })
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without words")
+}
