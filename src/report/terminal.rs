@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     manifest::Place,
+    plan::spec::Coverage,
     verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing},
 };
 use std::{
@@ -37,41 +38,73 @@ pub(super) const WARNING: (&str, Paint) = ("⚠", Paint::Odd);
 /// Writes the whole report; `verbose` adds what was measured.
 pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }: Extras<'_>) -> String {
     let mut out = String::new();
-    if run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some()) && !verbose {
+    if has_only_an_ending(run) && !verbose {
         ending(&mut out, run, style);
         return out;
     }
     let mut guarantees = run.verdict.guarantees();
     guarantees.retain(|guarantee| !survival::has_event_table(guarantee));
-    let title = format!("redis-conformance {} · target {}", run.version, run.target);
-    let _ = writeln!(out, "{}", style.paint(Paint::Quiet, title));
     let findings = run.verdict.findings();
-    let mut problems = problems::to_fix(&run.verdict, &guarantees, &findings);
-    let (mut first_index, mut printed) = (0, Vec::new());
-    if run.verdict.rows().next().is_some() {
-        // The findings follow the tables of events, which refer to them by their numbers.
-        out.push_str(&survival::text(run, style, verbose));
-        for problem in problems.extract_if(.., |problem| matches!(problem.source, Source::Finding(_))) {
-            if let Source::Finding(fault) = &problem.source {
-                printed.push((fault.indices[0], problem));
-            }
-        }
-        first_index = findings.len();
-    }
-    let mut problems: Vec<Numbered<'_, '_>> = (first_index..).zip(problems).collect();
-    what_to_fix(&mut out, run, &problems, style);
-    problems.splice(..0, printed);
+    let has_events = run.verdict.rows().next().is_some();
+    let (problems, below_events) = numbered(problems::to_fix(&run.verdict, &guarantees, &findings), has_events.then_some(findings.len()));
     let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
-    let columns = Columns::of(&guarantees, &problems, style);
-    for document in documents(&guarantees) {
-        let (system, feature) = (document[0].system, document[0].feature);
-        let title = format!("{} · {}", style.paint(Paint::Strong, system), style.paint(Paint::Strong, feature));
+
+    header(&mut out, run, style);
+    if has_events {
+        out.push_str(&survival::text(run, style, verbose));
+    }
+    what_to_fix(&mut out, run, &problems[below_events..], style);
+    list_of_guarantees(&mut out, &guarantees, &problems, &common, verbose, style);
+    not_tested(&mut out, &guarantees, style);
+    list_of_caveats(&mut out, run, style);
+    list_of_remarks(&mut out, &all_remarks(run, common, coverage), verbose || !guarantees.is_empty(), style);
+    totals(&mut out, run, &guarantees, style);
+    ending(&mut out, run, style);
+    out
+}
+
+/// Whether nothing ran, and the last line says why.
+fn has_only_an_ending(run: &Run) -> bool {
+    run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some())
+}
+
+/// Numbers the problems, and counts the first ones, which the tables of events print. Those tables number their findings themselves.
+fn numbered<'g, 'v>(problems: Vec<Problem<'g, 'v>>, findings_of_events: Option<usize>) -> (Vec<Numbered<'g, 'v>>, usize) {
+    let mut numbered = Vec::new();
+    let mut others = Vec::new();
+    for problem in problems {
+        match &problem.source {
+            Source::Finding(fault) if findings_of_events.is_some() => numbered.push((fault.indices[0], problem)),
+            _ => others.push(problem),
+        }
+    }
+    let below_events = numbered.len();
+    numbered.extend((findings_of_events.unwrap_or(0)..).zip(others));
+    (numbered, below_events)
+}
+
+fn header(out: &mut String, run: &Run, style: &Style) {
+    let _ = writeln!(out, "{}", style.paint(Paint::Quiet, format!("redis-conformance {} · target {}", run.version, run.target)));
+}
+
+/// Each document with its guarantees and their notes, without the `common` ones.
+fn list_of_guarantees(
+    out: &mut String,
+    guarantees: &[Guarantee<'_>],
+    problems: &[Numbered<'_, '_>],
+    common: &BTreeSet<String>,
+    verbose: bool,
+    style: &Style,
+) {
+    let columns = Columns::of(guarantees, problems, style);
+    for document in documents(guarantees) {
+        let title = format!("{} · {}", style.paint(Paint::Strong, document[0].system), style.paint(Paint::Strong, document[0].feature));
         let _ = writeln!(out, "\n{}", style.hanging("", &title));
         let (blocked, others): (Vec<_>, Vec<_>) = document.iter().partition(|guarantee| guarantee.is_blocked());
         for guarantee in others {
-            line(&mut out, guarantee, &problems, &columns, style);
+            line(out, guarantee, problems, &columns, style);
             let shown = guarantee.scenarios.iter().copied().filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
-            for note in packed(notes(shown, &common, if verbose { usize::MAX } else { NOTES }), columns.room) {
+            for note in packed(notes(shown, common, if verbose { usize::MAX } else { NOTES }), columns.room) {
                 let _ = writeln!(out, "{}", style.hanging(&" ".repeat(columns.before), &style.paint(Paint::Quiet, note)));
             }
         }
@@ -82,13 +115,19 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
             let _ = writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(BLOCKED.1, BLOCKED.0)), &text));
         }
     }
-    let reasons = reasons(&guarantees);
+}
+
+fn not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
+    let reasons = reasons(guarantees);
     let absent: Vec<_> = reasons.iter().filter(|reason| reason.scenario.is_absent()).collect();
-    untried(&mut out, "Not tested: the manifests do not contain it", &absent, style);
+    untried(out, "Not tested: the manifests do not contain it", &absent, style);
     let unproven: Vec<_> = reasons.iter().filter(|reason| reason.standing == Standing::NotProven).collect();
-    untried(&mut out, "Not tested: something is missing here", &unproven, style);
+    untried(out, "Not tested: something is missing here", &unproven, style);
     let open: Vec<_> = reasons.iter().filter(|reason| reason.snippet().is_some() && !reason.scenario.is_absent()).collect();
-    untried(&mut out, "Not tested: more information is needed", &open, style);
+    untried(out, "Not tested: more information is needed", &open, style);
+}
+
+fn list_of_caveats(out: &mut String, run: &Run, style: &Style) {
     for (title, lines) in caveats::sections(&run.verdict.guarantees()) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
@@ -96,27 +135,28 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
             let _ = writeln!(out, "  {}", style.wrap(&format!("{}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text)), 2, 4));
         }
     }
-    let remarks: Vec<String> = run
-        .verdict
-        .remarks
-        .iter()
-        .map(|remark| in_its_words(run, &harmless(remark)))
-        .chain(common)
-        .chain(super::coverage::remarks(coverage))
-        .collect();
-    let remarks = remarks::short(&remarks, verbose || !guarantees.is_empty());
+}
+
+fn all_remarks(run: &Run, common_notes: BTreeSet<String>, coverage: &[Coverage]) -> Vec<String> {
+    let of_run = run.verdict.remarks.iter().map(|remark| in_its_words(run, &harmless(remark)));
+    of_run.chain(common_notes).chain(super::coverage::remarks(coverage)).collect()
+}
+
+fn list_of_remarks(out: &mut String, remarks: &[String], shows_all: bool, style: &Style) {
+    let remarks = remarks::short(remarks, shows_all);
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         for remark in remarks {
             let _ = writeln!(out, "  {}", style.wrap(&remark.trim_end().replace('\n', "\n  "), 2, 4));
         }
     }
+}
+
+fn totals(out: &mut String, run: &Run, guarantees: &[Guarantee<'_>], style: &Style) {
     match survival::counts(run).filter(|_| guarantees.is_empty()) {
         Some(counts) => drop(writeln!(out, "\n{}", style.wrap(&counts, 0, 2))),
-        None => counted(&mut out, run, style),
+        None => counted(out, run, style),
     }
-    ending(&mut out, run, style);
-    out
 }
 
 /// The guarantees of each document, in the order of the run.
