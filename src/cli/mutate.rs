@@ -15,21 +15,21 @@ use crate::{
         mutants,
         mutants::mistakes::{MISTAKES, Mistake},
     },
-    report::{Answers, Purpose, Style, answered_json, answered_text, nearby},
+    report::{Style, mutation_run_json, mutation_run_text, nearby},
     scenario::{
         case::Case,
-        run::{Challenge, Keeping, Trial, add_other_findings},
+        run::{Challenge, Experiment, Experiments, Keeping, Trial, add_other_findings},
         selection::near,
     },
     survival::events::Needs,
     systems::BUILT_INS,
     verdicts::{
-        Exit, Fate, MutantResult, Mutation, Outcome, ScenarioResult, Verdict,
-        mistakes::{Mistakes, Scope},
+        Exit,
+        mistakes::{MutationRun, Scope},
     },
 };
 use clap::{Args, ValueEnum};
-use std::io;
+use std::{io, sync::Arc, time::Duration};
 
 /// Test the tests: break the manifests on purpose and check that a scenario fails.
 #[derive(Debug, Args)]
@@ -116,155 +116,115 @@ impl Mutate {
         self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name)
     }
 
-    fn mistakes(&self) -> Vec<&'static Mistake> {
-        MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect()
-    }
-
-    /// The selected cases of each system that gets the general mistakes.
-    fn own_cases(&self, session: &Session, config: &Config) -> Vec<Vec<Case>> {
-        let selection = self.what.selection();
-        let mut systems = Vec::new();
-        for subject in session.subjects.all.iter().filter(|subject| config.systems.own.contains_key(&subject.system.name)) {
-            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
-            if !cases.is_empty() && !self.mistakes().is_empty() {
-                systems.push(session.wait_for(Case::for_each_redis(cases)));
-            }
-        }
-        systems
-    }
-
-    /// Tries the general mistakes on each system, with the cases that `passes` takes. It tries none after a red baseline.
-    fn try_mistakes(&self, session: &Session, systems: &[Vec<Case>], mutation: &Mutation, passes: impl Fn(&Case) -> bool) -> Mistakes {
-        let scope = match (self.what.selection().guarantees.is_empty(), self.mutants.is_empty()) {
-            (false, true) => Scope::Guarantees,
-            (true, false) => Scope::Mistakes,
-            (false, false) => Scope::Selected,
-            (true, true) => Scope::Both,
-        };
-        let mut all = Mistakes { scope, ..Mistakes::default() };
-        for cases in systems {
-            all.systems.push(cases[0].subject.system.name.clone());
-            let Ok(set) = session.wait_for(cases[0].subject.manifests()) else { continue };
-            if !mutation.has_green_baseline() || session.interrupted() {
-                continue;
-            }
-            let challenge = Challenge {
-                set: &set,
-                cases,
-                passing: cases.iter().filter(|case| passes(case)).collect(),
-                mistakes: &self.mistakes(),
-                is_target_in_use: self.what.place.target == "cluster",
-            };
-            let (guarantees, results) = challenge.run(&|cases| session.try_cases(Purpose::Mutants, cases));
-            // What else might have noticed was not tried.
-            if !session.interrupted() {
-                all.guarantees.extend(guarantees);
-                all.results.extend(results);
-            }
-        }
-        all
-    }
-
     /// Runs within the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
         let what = self.what(&config);
         let mut session =
             Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
-        let of_selection = session.remarks();
-        let mut trials =
-            Trial::among(BUILT_INS, &session.subjects.all, |mutant| self.what.selection().takes(mutant.guarantee) && self.takes(mutant));
+        let notes = session.remarks();
+        let evidence = nearby(session.folder());
+
+        let trials = self.select_mutants(&session, &config);
+        let challenges = self.select_mistakes(&session, &config);
+        let run = self.run_experiments(&session, &trials, &challenges);
+
+        let took = session.finish();
+        notes.iter().for_each(|note| print_error(&format!("note: {note}")));
+        let closed = session.close();
+        print(&self.report(&run, took, arguments))?;
+        print_error(&format!("evidence: {evidence}"));
+        closed?;
+        Ok(if panics::any() { Exit::Bug } else { run.exit().exit })
+    }
+
+    /// The mutants of the built-in systems and of the generic features.
+    fn select_mutants(&self, session: &Session, config: &Config) -> Vec<Trial> {
+        let selection = self.what.selection();
+        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| selection.takes(mutant.guarantee) && self.takes(mutant));
         // A team's id may equal that of a built-in guarantee.
         trials.retain(|trial| !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty());
-        let own = self.own_cases(&session, &config);
-        trials.retain(|trial| match (trial.baseline[0].tagged_event().map(|event| event.spec().needs), &trial.mutant.change) {
-            // No application of the user's starts without --run-applications.
-            _ if trial.baseline[0].runs_applications() => has_example_worker(&trial.system),
-            _ if has_example_worker(&trial.system) && self.what.selection().names_given().is_empty() => false,
-            (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
-                let mut limited = BUILT_INS.systems().filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
-                limited.all(|system| system.manifests() != trial.system) || !self.what.selection().names_given().is_empty()
+        trials.retain(|trial| fits_its_manifests(trial, session, !selection.names_given().is_empty()));
+        trials
+    }
+
+    /// The general mistakes, for each system of the config file.
+    fn select_mistakes(&self, session: &Session, config: &Config) -> Vec<Challenge> {
+        let selection = self.what.selection();
+        let mistakes: Vec<&Mistake> = MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect();
+        let is_target_in_use = self.what.place.target == "cluster";
+        let mut challenges = Vec::new();
+        for subject in session.subjects.all.iter().filter(|subject| config.systems.own.contains_key(&subject.system.name)) {
+            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
+            if cases.is_empty() || mistakes.is_empty() {
+                continue;
             }
-            // The mutants of failover and of uses fit only some manifests.
-            (_, mutants::Change::Objects(change)) if trial.baseline[0].is_generic() => {
-                session.wait_for(trial.baseline[0].subject.manifests()).is_ok_and(|set| change(&mut set.as_ref().clone()))
-            }
-            _ => true,
-        });
-        // Several mutants share a baseline scenario: it is tried once.
-        let mut baseline: Vec<Case> = Vec::new();
-        let of_trials = trials.iter().flat_map(|trial| &trial.baseline).filter(|_| self.baseline == Baseline::Run);
-        // A general mistake names no step that must fail, so a guarantee that is red already would seem to notice each.
-        for case in of_trials.chain(own.iter().flatten()) {
-            if !baseline.iter().any(|known| same(known, case)) {
-                baseline.push(case.clone());
-            }
+            let cases = session.wait_for(Case::for_each_redis(cases));
+            challenges.push(match session.wait_for(subject.manifests()) {
+                Ok(set) => Challenge::new(set, cases, &mistakes, is_target_in_use),
+                // Its baseline reports why the manifests cannot be built.
+                Err(_) => Challenge::new(Arc::default(), cases, &[], is_target_in_use),
+            });
         }
-        let unchanged = if baseline.is_empty() { Vec::new() } else { session.try_cases(Purpose::Baseline, &baseline) };
-        let of_baseline = |trial: &Trial| -> Vec<ScenarioResult> {
-            let at = |case| baseline.iter().position(|known| same(known, case));
-            trial.baseline.iter().filter_map(|case| at(case).map(|at| unchanged[at].clone())).collect()
-        };
-        // One scenario that notices is enough: the others are tried where the first did not.
-        let mut results: Vec<MutantResult> = Vec::new();
-        let mut tried: Vec<Vec<ScenarioResult>> = vec![Vec::new(); trials.len()];
-        for first in [true, false] {
-            let of_round = |trial: &Trial| if first { trial.mutated[..1].to_vec() } else { trial.mutated[1..].to_vec() };
-            let open = |at: &usize| first || !matches!(results[*at].fate, Fate::Killed { .. });
-            let chosen: Vec<usize> = (0..trials.len()).filter(open).collect();
-            let cases: Vec<Case> = chosen.iter().flat_map(|&at| of_round(&trials[at])).collect();
-            if cases.is_empty() || session.interrupted() {
-                break;
-            }
-            let mut changed = session.try_cases(Purpose::Mutants, &cases).into_iter();
-            for at in chosen {
-                tried[at].extend(changed.by_ref().take(of_round(&trials[at]).len()));
-            }
-            results = trials.iter().zip(&tried).map(|(trial, own)| trial.judge(&of_baseline(trial), own)).collect();
+        challenges
+    }
+
+    fn run_experiments(&self, session: &Session, trials: &[Trial], challenges: &[Challenge]) -> MutationRun {
+        let of_mutants = trials.iter().map(|trial| trial as &dyn Experiment);
+        let of_mistakes = challenges.iter().map(|challenge| challenge as &dyn Experiment);
+        let mut experiments = Experiments::new(of_mutants.chain(of_mistakes), session);
+        let mut run = MutationRun::default();
+        run.mistakes.scope = self.scope();
+        run.mutation.baseline.scenarios = experiments.run_baseline(self.baseline == Baseline::Skip);
+        let is_whole = self.what.selection().guarantees.is_empty();
+        for challenge in challenges {
+            session.wait_for(add_other_findings(&mut run.mutation.baseline, challenge.subject(), session.redactor(), is_whole));
         }
-        let mut mutation =
-            Mutation { baseline: Verdict { scenarios: unchanged, ..Verdict::default() }, mutants: results, interrupted: false };
-        for cases in &own {
-            let is_whole = self.what.selection().guarantees.is_empty();
-            session.wait_for(add_other_findings(&mut mutation.baseline, &cases[0].subject, session.redactor(), is_whole));
+        experiments.run_changes(&mut run);
+        run.mutation.baseline.remarks = session.provider().remarks();
+        run
+    }
+
+    fn scope(&self) -> Scope {
+        match (self.what.selection().guarantees.is_empty(), self.mutants.is_empty()) {
+            (false, true) => Scope::Guarantees,
+            (true, false) => Scope::Mistakes,
+            (false, false) => Scope::Selected,
+            (true, true) => Scope::Both,
         }
-        let passes = |case: &Case| {
-            let at = baseline.iter().position(|known| same(known, case));
-            at.is_none_or(|at| mutation.baseline.scenarios[at].outcome == Outcome::Passed)
-        };
-        let mistakes = self.try_mistakes(&session, &own, &mutation, passes);
-        if session.interrupted() {
-            (mutation.interrupted, mutation.baseline.interrupted) = (true, true);
-            // What else might have noticed was not tried.
-            mutation.mutants.retain(|result| matches!(result.fate, Fate::Killed { .. }));
+    }
+
+    fn report(&self, run: &MutationRun, took: Duration, arguments: &Arguments) -> String {
+        match self.format {
+            TableFormat::Text => mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color)),
+            TableFormat::Json => mutation_run_json(run, &self.what.place.target, took, env!("CARGO_PKG_VERSION")),
         }
-        let folder = session.folder().to_path_buf();
-        mutation.baseline.remarks = session.provider().remarks();
-        let took = session.finish();
-        of_selection.iter().for_each(|remark| super::output::print_error(&format!("note: {remark}")));
-        let closed = session.close();
-        let answers: Answers<'_> = trials
-            .iter()
-            .zip(&tried)
-            .filter_map(|(trial, own)| Some(((trial.system.as_str(), trial.mutant.name), trial.answer(own)?)))
-            .collect();
-        print(&match self.format {
-            TableFormat::Text => answered_text(&mutation, &answers, &mistakes, took, &Style::of(&io::stdout(), arguments.color)),
-            TableFormat::Json => answered_json(&mutation, &answers, &mistakes, &what.place.target, took, env!("CARGO_PKG_VERSION")),
-        })?;
-        print_error(&format!("evidence: {}", nearby(&folder)));
-        closed?;
-        Ok(if panics::any() { Exit::Bug } else { mistakes.exit(&mutation).exit })
+    }
+}
+
+/// Whether a mutant is worth trying on the manifests of its trial. Those that the user has named get all that can apply.
+fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool {
+    let case = &trial.baseline[0];
+    // No application of the user's starts without --run-applications.
+    if case.runs_applications() {
+        return has_example_worker(&trial.system);
+    }
+    if has_example_worker(&trial.system) && !is_named {
+        return false;
+    }
+    match (case.tagged_event().map(|event| event.spec().needs), &trial.mutant.change) {
+        (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
+            let mut limited = BUILT_INS.systems().filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
+            is_named || limited.all(|system| system.manifests() != trial.system)
+        }
+        // The mutants of failover and of uses fit only some manifests.
+        (_, mutants::Change::Objects(change)) if case.is_generic() => {
+            session.wait_for(case.subject.manifests()).is_ok_and(|set| change(&mut set.as_ref().clone()))
+        }
+        _ => true,
     }
 }
 
 fn has_example_worker(manifests: &str) -> bool {
     BUILT_INS.systems().any(|system| system.worker().is_some() && system.generic_manifests() == manifests)
-}
-
-/// Whether two cases try the same scenario of the same system.
-fn same(left: &Case, right: &Case) -> bool {
-    left.subject.system.name == right.subject.system.name
-        && left.scenario.place == right.scenario.place
-        && left.scenario.name == right.scenario.name
 }

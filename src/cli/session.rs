@@ -20,7 +20,7 @@ use crate::{
     scenario::{
         case::{Case, Demand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
-        run::{Keeping, Kept, OnResult, Runner, hiding_definitions, mark_untried},
+        run::{Executor, Keeping, Kept, OnResult, Runner, hiding_definitions, mark_untried},
         selection::Subjects,
         steps::own::rust_steps,
     },
@@ -48,6 +48,16 @@ pub(super) struct Session {
     progress: Option<JoinHandle<()>>,
     /// Cancelled when the user wants the end: by Ctrl-C, or another signal that asks for it.
     pub(super) cancel: CancellationToken,
+}
+
+impl Executor for Session {
+    fn execute(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
+        self.try_cases(purpose, cases)
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.interrupted()
+    }
 }
 
 impl Session {

@@ -12,10 +12,10 @@ use crate::verdicts::{
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-const GOOD: (&str, Paint) = ("✓", Paint::Good);
-const BAD: (&str, Paint) = ("✗", Paint::Bad);
-const NO_VERDICT: (&str, Paint) = ("!", Paint::Bad);
-const NOT_TESTED: (&str, Paint) = ("–", Paint::Odd);
+pub(super) const GOOD: (&str, Paint) = ("✓", Paint::Good);
+pub(super) const BAD: (&str, Paint) = ("✗", Paint::Bad);
+pub(super) const NO_VERDICT: (&str, Paint) = ("!", Paint::Bad);
+pub(super) const NOT_TESTED: (&str, Paint) = ("–", Paint::Odd);
 const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
 /// Two lists for each system: its guarantees, and the mistakes.

@@ -3,43 +3,49 @@
 use super::{
     Style,
     json::{SCHEMA, exit, milliseconds, tool},
-    mistakes,
+    mistakes::{self, BAD, GOOD, NO_VERDICT, NOT_TESTED},
     style::{Paint, harmless, plural, seconds},
 };
 use crate::verdicts::{
     Exit, Fate, Mutation,
     finding::Finding,
-    mistakes::{MistakeFate, Mistakes},
+    mistakes::{MistakeFate, MutationRun},
 };
 use serde_json::json;
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
-
-/// What `verify` reports for each killed mutant, by its system and name.
-pub(crate) type Answers<'a> = BTreeMap<(&'a str, &'a str), Finding>;
+use std::{fmt::Write as _, time::Duration};
 
 /// The table: mutant, guarantee, and which step killed it with which message, or that it survived.
 #[must_use]
 pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> String {
-    answered_text(mutation, &Answers::new(), &Mistakes::default(), took, style)
+    mutation_run_text(&mutation.into(), took, style)
 }
 
-pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, general: &Mistakes, took: Duration, style: &Style) -> String {
+pub(crate) fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style) -> String {
+    let mut out = table_of_mutants(run, style);
+    out.push_str(&mistakes::text(&run.mistakes, style));
+    if !run.mistakes.systems.is_empty() && !run.mutation.interrupted && !run.mutation.has_green_baseline() {
+        out.push_str(&mistakes::red_baseline(&run.mutation.baseline, &run.mistakes.systems, style));
+    }
+    out + &summary(run, took, style)
+}
+
+fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
     let mut out = String::new();
-    let mutants = &mutation.mutants;
+    let mutants = &run.mutation.mutants;
     let mutant_width = mutants.iter().map(|mutant| mutant.mutant.chars().count()).max().unwrap_or(0);
     let id_width = mutants.iter().map(|mutant| mutant.guarantee.chars().count()).max().unwrap_or(0);
     let mut system = "";
-    for mutant in mutants {
+    for (index, mutant) in mutants.iter().enumerate() {
         if system != mutant.system {
             system = &mutant.system;
             let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, system));
         }
-        let (sign, paint, detail) = match &mutant.fate {
-            Fate::Killed { step, message, .. } => ("✓", Paint::Good, format!("killed by “{step}”: {}", first_line(message))),
-            Fate::Survived { reason } => ("✗", Paint::Bad, format!("survived: {reason}")),
-            Fate::Stillborn { reason } => ("✗", Paint::Bad, format!("stillborn: {reason}")),
-            Fate::Undecided { reason } => ("–", Paint::Odd, format!("not tested: {reason}")),
-            Fate::Broken { message } => ("!", Paint::Bad, format!("no verdict: {message}")),
+        let ((sign, paint), detail) = match &mutant.fate {
+            Fate::Killed { step, message, .. } => (GOOD, format!("killed by “{step}”: {}", first_line(message))),
+            Fate::Survived { reason } => (BAD, format!("survived: {reason}")),
+            Fate::Stillborn { reason } => (BAD, format!("stillborn: {reason}")),
+            Fate::Undecided { reason } => (NOT_TESTED, format!("not tested: {reason}")),
+            Fate::Broken { message } => (NO_VERDICT, format!("no verdict: {message}")),
         };
         let before = 4 + id_width + 2 + mutant_width + 2;
         let detail = harmless(&detail);
@@ -55,18 +61,21 @@ pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, general:
             mutant.mutant,
             style.paint(if paint == Paint::Good { Paint::Quiet } else { paint }, detail),
         );
-        if let Some(finding) = answers.get(&(mutant.system.as_str(), mutant.mutant.as_str())) {
+        if let Some(finding) = run.findings.get(&index) {
             let _ = writeln!(out, "      {}", style.paint(Paint::Quiet, harmless(&answer(finding))));
         }
         if !matches!(mutant.fate, Fate::Killed { .. }) {
             let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change))));
         }
     }
-    out.push_str(&mistakes::text(general, style));
-    if !general.systems.is_empty() && !mutation.interrupted && !mutation.has_green_baseline() {
-        out.push_str(&mistakes::red_baseline(&mutation.baseline, &general.systems, style));
-    }
-    let ending = general.exit(mutation);
+    out
+}
+
+fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
+    let MutationRun { mutation, mistakes: general, .. } = run;
+    let mutants = &mutation.mutants;
+    let mut out = String::new();
+    let ending = run.exit();
     let has_untested = general.results.iter().any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
     let paint = match ending.exit {
         Exit::Conformant if !has_untested && mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) => Paint::Good,
@@ -87,23 +96,17 @@ pub(crate) fn answered_text(mutation: &Mutation, answers: &Answers<'_>, general:
 /// The same as JSON, with the target on which they were tried.
 #[must_use]
 pub fn mutation_json(mutation: &Mutation, target: &str, took: Duration, version: &str) -> String {
-    answered_json(mutation, &Answers::new(), &Mistakes::default(), target, took, version)
+    mutation_run_json(&mutation.into(), target, took, version)
 }
 
-pub(crate) fn answered_json(
-    mutation: &Mutation,
-    answers: &Answers<'_>,
-    general: &Mistakes,
-    target: &str,
-    took: Duration,
-    version: &str,
-) -> String {
+pub(crate) fn mutation_run_json(run: &MutationRun, target: &str, took: Duration, version: &str) -> String {
+    let MutationRun { mutation, findings, mistakes: general } = run;
     let mut report = json!({
         "schema": SCHEMA,
         "tool": tool(version),
         "target": target,
         "took_ms": milliseconds(took),
-        "exit": exit(&general.exit(mutation)),
+        "exit": exit(&run.exit()),
         "interrupted": mutation.interrupted,
         "baseline": mutation.baseline.guarantees(),
         "mutants": mutation.mutants,
@@ -111,10 +114,8 @@ pub(crate) fn answered_json(
     if !general.systems.is_empty() {
         (report["guarantees"], report["mistakes"]) = (mistakes::guarantees_json(general), json!(general.results));
     }
-    for (index, mutant) in mutation.mutants.iter().enumerate() {
-        if let Some(finding) = answers.get(&(mutant.system.as_str(), mutant.mutant.as_str())) {
-            report["mutants"][index]["finding"] = json!(finding);
-        }
+    for (index, finding) in findings {
+        report["mutants"][*index]["finding"] = json!(finding);
     }
     format!("{report:#}\n")
 }

@@ -1,7 +1,8 @@
 //! What the general mistakes show about a system's guarantees: what turns each one red, and which mistakes none notices.
 
-use super::{Ending, Exit, Mutation};
+use super::{Ending, Exit, MutantResult, Mutation, finding::Finding};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// How a guarantee ends under one mistake. Of its scenarios, the one that comes first here decides.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -127,27 +128,49 @@ pub(crate) struct Mistakes {
     pub(crate) scope: Scope,
 }
 
-impl Mistakes {
-    /// The exit code of the whole run, which may also have tried the mutants of built-in systems.
-    pub(crate) fn exit(&self, mutation: &Mutation) -> Ending {
+/// All that `mutate` has found: the baseline, the mutants of built-in systems, and the general mistakes in a team's.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MutationRun {
+    pub(crate) mutation: Mutation,
+    /// What `verify` reports for a killed mutant, by the mutant's index.
+    pub(crate) findings: BTreeMap<usize, Finding>,
+    pub(crate) mistakes: Mistakes,
+}
+
+impl From<&Mutation> for MutationRun {
+    fn from(mutation: &Mutation) -> Self {
+        Self { mutation: mutation.clone(), ..Self::default() }
+    }
+}
+
+impl MutationRun {
+    pub(crate) fn add_mutant(&mut self, result: MutantResult, finding: Option<Finding>) {
+        self.findings.extend(finding.map(|finding| (self.mutation.mutants.len(), finding)));
+        self.mutation.mutants.push(result);
+    }
+
+    pub(crate) fn exit(&self) -> Ending {
+        let Self { mutation, mistakes, .. } = self;
         let others = mutation.exit();
-        if self.results.is_empty() || mutation.interrupted || !mutation.has_green_baseline() {
+        if mistakes.results.is_empty() || mutation.interrupted || !mutation.has_green_baseline() {
             return others;
         }
-        let own = self.own_exit();
+        let own = mistakes.exit();
         if mutation.mutants.is_empty() {
             return own;
         }
         let worst = [Exit::Unusable, Exit::Survived, Exit::Undecided].into_iter().find(|exit| [own.exit, others.exit].contains(exit));
         Ending { exit: worst.unwrap_or(Exit::Conformant), reason: format!("{}; {}", others.reason, own.reason) }
     }
+}
 
+impl Mistakes {
     /// How many mistakes were noticed or survived.
     pub(crate) fn counted(&self) -> usize {
         self.results.iter().filter(|result| matches!(result.fate, MistakeFate::Killed { .. } | MistakeFate::Survived)).count()
     }
 
-    fn own_exit(&self) -> Ending {
+    fn exit(&self) -> Ending {
         let broken = [self.guarantees_with(Proof::Broken), self.mistakes_with(|fate| matches!(fate, MistakeFate::Broken { .. }))].concat();
         let (never_red, untested) = (self.guarantees_with(Proof::NeverRed), self.guarantees_with(Proof::NotTested));
         let survivors = self.mistakes_with(|fate| *fate == MistakeFate::Survived);
@@ -198,7 +221,7 @@ impl Mistakes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{Fate, MutantResult};
+    use crate::verdicts::Fate;
     use rstest::rstest;
 
     fn red() -> Reaction {
@@ -242,13 +265,14 @@ mod tests {
         #[case] code: u8,
         #[case] reason: &str,
     ) {
-        let ending = mistakes(reactions, fates, scope).exit(&Mutation::default());
+        let ending = MutationRun { mistakes: mistakes(reactions, fates, scope), ..MutationRun::default() }.exit();
         assert!(ending.exit.code() == code && ending.reason.contains(reason), "{ending:?}");
     }
 
     #[test]
     fn a_survivor_of_a_built_in_system_counts_in_the_same_run() {
         let mutation = Mutation { mutants: vec![MutantResult::sample(Fate::Survived { reason: String::new() })], ..Mutation::default() };
-        assert_eq!(mistakes(vec![red()], vec![killed()], Scope::Both).exit(&mutation).exit, Exit::Survived);
+        let run = MutationRun { mistakes: mistakes(vec![red()], vec![killed()], Scope::Both), ..MutationRun::from(&mutation) };
+        assert_eq!(run.exit().exit, Exit::Survived);
     }
 }

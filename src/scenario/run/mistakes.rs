@@ -1,8 +1,9 @@
-//! Tries the general mistakes on a system: first whether Redis starts with each and takes it, then every scenario under it.
+//! The experiment with the general mistakes in a system: first whether Redis starts with each and takes it, then every scenario under it.
 
 use super::{
     NOTHING_TO_CHANGE,
     blocking::{ended_in_precondition, is_base, last_step},
+    experiment::{Experiment, Seen},
     side_checks::Depth,
 };
 use crate::{
@@ -11,11 +12,11 @@ use crate::{
         mutants::{change::Settings, mistakes::Mistake},
         spec::Scenario,
     },
-    scenario::case::Case,
+    scenario::case::{Case, Subject},
     survival::run::peers,
     verdicts::{
         Outcome, ScenarioResult,
-        mistakes::{Attempt, Challenged, MistakeFate, MistakeResult, Reaction},
+        mistakes::{Attempt, Challenged, MistakeFate, MistakeResult, MutationRun, Reaction},
         step_and_message,
     },
 };
@@ -23,26 +24,29 @@ use cucumber::gherkin::{Step, StepType};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The scenarios of one system, and the mistakes that they should notice.
-pub(crate) struct Challenge<'a> {
-    pub(crate) set: &'a ManifestSet,
+pub(crate) struct Challenge {
+    set: Arc<ManifestSet>,
+    roles: Roles,
     /// The selected cases; at least one.
-    pub(crate) cases: &'a [Case],
-    /// Those that pass on the unchanged manifests.
-    pub(crate) passing: Vec<&'a Case>,
-    pub(crate) mistakes: &'a [&'static Mistake],
-    /// Others use the target, so nothing may open Redis to them.
-    pub(crate) is_target_in_use: bool,
+    cases: Vec<Case>,
+    candidates: Vec<Candidate>,
+    /// They start each Redis with and without each mistake. A fatal start is thus awaited once, and not by every scenario.
+    starts: Vec<Case>,
 }
-
-/// Runs cases, and gives their results in the same order.
-type RunCases<'a> = &'a dyn Fn(&[Case]) -> Vec<ScenarioResult>;
 
 /// A mistake on its way to a fate.
 struct Candidate {
     mistake: &'static Mistake,
-    changed: Option<ManifestSet>,
-    /// Its fate unless a guarantee turns red, if that is known before they run.
-    fate: Option<MistakeFate>,
+    /// The manifests with the mistake, or why it is not made.
+    changed: Result<ManifestSet, MistakeFate>,
+    comparisons: Vec<Comparison>,
+}
+
+/// A scenario under a mistake.
+struct Pair<'c> {
+    mistake: &'static str,
+    original: &'c Case,
+    changed: Case,
 }
 
 /// What a start of Redis showed.
@@ -61,66 +65,90 @@ struct Comparison {
     has_settings: bool,
 }
 
-impl Challenge<'_> {
-    /// Each guarantee with its reactions, and each mistake with its fate.
-    pub(crate) fn run(&self, run: RunCases<'_>) -> (Vec<Challenged>, Vec<MistakeResult>) {
-        let roles = Roles::of(self.set);
-        let mut candidates: Vec<Candidate> = self.mistakes.iter().map(|mistake| self.candidate(mistake)).collect();
-        self.try_starts(&roles, &mut candidates, run);
-        let guarantees = self.try_scenarios(&candidates, run);
-        let result = |candidate: Candidate| MistakeResult {
-            system: self.cases[0].subject.system.name.clone(),
-            mutant: candidate.mistake.mutant.name,
-            change: candidate.mistake.mutant.what,
-            fate: match fate(candidate, &guarantees, &roles) {
-                MistakeFate::Survived if self.passing.len() < self.cases.len() => {
+impl Experiment for Challenge {
+    fn baseline(&self) -> &[Case] {
+        &self.cases
+    }
+
+    /// A general mistake names no step that must fail, so a guarantee that is red already would seem to notice each.
+    fn needs_baseline(&self) -> bool {
+        true
+    }
+
+    fn first_round(&self, seen: &Seen) -> Vec<Case> {
+        if seen.has_green_baseline { self.starts.clone() } else { Vec::new() }
+    }
+
+    fn second_round(&self, seen: &Seen) -> Vec<Case> {
+        if seen.has_green_baseline { self.pairs(seen).into_iter().map(|pair| pair.changed).collect() } else { Vec::new() }
+    }
+
+    fn conclude(&self, seen: &Seen, run: &mut MutationRun) {
+        let system = &self.subject().system.name;
+        run.mistakes.systems.push(system.clone());
+        // After an interruption, what else might have noticed was not tried.
+        if !seen.has_green_baseline || run.mutation.interrupted || self.candidates.is_empty() {
+            return;
+        }
+        let guarantees = self.guarantees(seen);
+        let is_whole = self.passing(seen).count() == self.cases.len();
+        for candidate in &self.candidates {
+            let fate = match fate(candidate.mistake, self.early_fate(candidate, seen), &guarantees, &self.roles) {
+                MistakeFate::Survived if !is_whole => {
                     MistakeFate::Undecided { reason: "no scenario that this target can run notices it".into() }
                 }
                 fate => fate,
-            },
-        };
-        let results = candidates.into_iter().map(result).collect();
-        (guarantees, results)
+            };
+            let mutant = &candidate.mistake.mutant;
+            run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
+        }
+        run.mistakes.guarantees.extend(guarantees);
+    }
+}
+
+impl Challenge {
+    /// If others use the target, no mistake may open Redis to them.
+    pub(crate) fn new(set: Arc<ManifestSet>, cases: Vec<Case>, mistakes: &[&'static Mistake], is_target_in_use: bool) -> Self {
+        let mut challenge = Self { roles: Roles::of(&set), set, cases, candidates: Vec::new(), starts: Vec::new() };
+        let mut unchanged = BTreeMap::new();
+        for &mistake in mistakes {
+            let changed = make(mistake, &challenge.set, is_target_in_use);
+            let comparisons = changed.as_ref().map(|changed| challenge.add_starts(mistake, changed, &mut unchanged)).unwrap_or_default();
+            challenge.candidates.push(Candidate { mistake, changed, comparisons });
+        }
+        challenge
     }
 
-    fn candidate(&self, mistake: &'static Mistake) -> Candidate {
-        let fate = match mistake.made_in(self.set) {
-            None => MistakeFate::NotApplicable { reason: mistake.absent.into() },
-            Some(_) if mistake.exposes_redis && self.is_target_in_use => {
-                MistakeFate::Undecided { reason: "it would expose Redis on an existing cluster; use another target".into() }
-            }
-            changed => return Candidate { mistake, changed, fate: None },
-        };
-        Candidate { mistake, changed: None, fate: Some(fate) }
+    pub(crate) fn subject(&self) -> &Subject {
+        &self.cases[0].subject
     }
 
-    /// Starts each Redis with and without each mistake. A fatal start is thus awaited once, and not by every scenario.
-    fn try_starts(&self, roles: &Roles, candidates: &mut [Candidate], run: RunCases<'_>) {
-        let (mut starts, mut unchanged, mut comparisons) = (Vec::new(), BTreeMap::new(), Vec::new());
-        for Candidate { mistake, changed, .. } in candidates.iter() {
-            let mut own = Vec::new();
-            for index in one_of_each_group(roles) {
-                let Some(new_index) = changed.as_ref().and_then(|changed| changed.counterpart(self.set, index)) else { continue };
-                let settings = (mistake.settings)(roles, &roles.redis[index]);
-                let before = *unchanged.entry((index, settings)).or_insert_with(|| {
-                    let name =
-                        if settings.is_empty() { "Redis starts".into() } else { format!("has Redis {} already?", mistake.mutant.name) };
-                    starts.push(self.start(&format!("unchanged: {name}"), index, settings));
-                    starts.len() - 1
-                });
-                let start = self.start(&format!("{}: Redis starts with it", mistake.mutant.name), new_index, settings);
-                starts.push(Case { mutant: Some(&mistake.mutant), ..start });
-                own.push(Comparison { before, after: starts.len() - 1, has_settings: !settings.is_empty() });
-            }
-            comparisons.push(own);
+    /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share them.
+    fn add_starts(
+        &mut self,
+        mistake: &'static Mistake,
+        changed: &ManifestSet,
+        unchanged: &mut BTreeMap<(usize, Settings), usize>,
+    ) -> Vec<Comparison> {
+        let name = mistake.mutant.name;
+        let mut comparisons = Vec::new();
+        for index in one_of_each_group(&self.roles) {
+            let Some(new_index) = changed.counterpart(&self.set, index) else { continue };
+            let settings = (mistake.settings)(&self.roles, &self.roles.redis[index]);
+            let question =
+                if settings.is_empty() { "unchanged: Redis starts".into() } else { format!("unchanged: has Redis {name} already?") };
+            let before = *unchanged.entry((index, settings)).or_insert_with(|| self.add_start(self.start(&question, index, settings)));
+            let start = self.start(&format!("{name}: Redis starts with it"), new_index, settings);
+            let after = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
+            comparisons.push(Comparison { before, after, has_settings: !settings.is_empty() });
         }
-        if starts.is_empty() {
-            return;
-        }
-        let seen: Vec<Start> = starts.iter().zip(run(&starts)).map(|(case, result)| Start::of(case, &result)).collect();
-        for (candidate, comparisons) in candidates.iter_mut().zip(comparisons).filter(|(candidate, _)| candidate.fate.is_none()) {
-            candidate.fate = fate_of_start(&comparisons, &seen);
-        }
+        comparisons
+    }
+
+    /// Returns its index.
+    fn add_start(&mut self, start: Case) -> usize {
+        self.starts.push(start);
+        self.starts.len() - 1
     }
 
     /// A scenario that starts this Redis and asks it for these settings.
@@ -135,60 +163,96 @@ impl Challenge<'_> {
         Case { guarantee: "start".into(), promise: name.into(), scenario, redis: Some(redis), ..like.clone() }
     }
 
-    fn try_scenarios(&self, candidates: &[Candidate], run: RunCases<'_>) -> Vec<Challenged> {
-        let (mut pairs, mut cases) = (Vec::new(), Vec::new());
-        for candidate in candidates {
-            for original in &self.passing {
-                if let Some(case) = self.under(candidate, original) {
-                    pairs.push((candidate.mistake.mutant.name, *original));
-                    cases.push(case);
-                }
+    /// The fate of a mistake unless a guarantee turns red, if the first round decides it.
+    fn early_fate(&self, candidate: &Candidate, seen: &Seen) -> Option<MistakeFate> {
+        let starts: Vec<Start> = self.starts.iter().zip(&seen.first_round).map(|(case, result)| Start::of(case, result)).collect();
+        candidate.changed.as_ref().err().cloned().or_else(|| fate_of_start(&candidate.comparisons, &starts))
+    }
+
+    /// The cases that pass on the unchanged manifests.
+    fn passing(&self, seen: &Seen) -> impl Iterator<Item = &Case> {
+        self.cases.iter().zip(&seen.baseline).filter(|(_, result)| result.outcome == Outcome::Passed).map(|(case, _)| case)
+    }
+
+    /// The second round.
+    fn pairs(&self, seen: &Seen) -> Vec<Pair<'_>> {
+        let mut pairs = Vec::new();
+        for candidate in &self.candidates {
+            let fate = self.early_fate(candidate, seen);
+            for original in self.passing(seen).filter(|case| can_notice(case, fate.as_ref())) {
+                pairs.extend(self.under(candidate, original).map(|changed| Pair {
+                    mistake: candidate.mistake.mutant.name,
+                    original,
+                    changed,
+                }));
             }
         }
-        let results = if cases.is_empty() { Vec::new() } else { run(&cases) };
+        pairs
+    }
+
+    /// Each guarantee with its reactions.
+    fn guarantees(&self, seen: &Seen) -> Vec<Challenged> {
+        let pairs = self.pairs(seen);
         let mut guarantees: Vec<Challenged> = Vec::new();
-        for case in self.cases {
-            if guarantees.iter().any(|known| (&known.feature, &known.id) == (&case.feature, &case.guarantee)) {
-                continue;
+        for case in &self.cases {
+            if !guarantees.iter().any(|known| known.feature == case.feature && known.id == case.guarantee) {
+                guarantees.push(Challenged {
+                    system: case.subject.system.name.clone(),
+                    feature: case.feature.clone(),
+                    id: case.guarantee.clone(),
+                    promise: case.promise.clone(),
+                    mistakes: self.attempts(case, &pairs, seen),
+                });
             }
-            let is_its_own = |other: &Case| (&other.feature, &other.guarantee) == (&case.feature, &case.guarantee);
-            let is_whole = self.passing.iter().filter(|other| is_its_own(other)).count()
-                == self.cases.iter().filter(|other| is_its_own(other)).count();
-            let attempt = |candidate: &Candidate| {
-                let mutant = candidate.mistake.mutant.name;
-                let own = pairs.iter().zip(&results).filter(|((name, original), _)| *name == mutant && is_its_own(original));
-                let reaction = match own.map(|((_, original), result)| reaction(original, result)).min()? {
-                    Reaction::Holds if !is_whole => Reaction::NotTested { reason: "this target cannot run all of its scenarios".into() },
-                    reaction => reaction,
-                };
-                Some(Attempt { mutant, reaction })
-            };
-            guarantees.push(Challenged {
-                system: case.subject.system.name.clone(),
-                feature: case.feature.clone(),
-                id: case.guarantee.clone(),
-                promise: case.promise.clone(),
-                mistakes: candidates.iter().filter_map(attempt).collect(),
-            });
         }
         guarantees
     }
 
-    /// The case under the mistake; `None` if it could show nothing.
+    /// How the guarantee of this case ends under each mistake that was tried on it.
+    fn attempts(&self, case: &Case, pairs: &[Pair<'_>], seen: &Seen) -> Vec<Attempt> {
+        let is_its_own = |other: &&Case| other.feature == case.feature && other.guarantee == case.guarantee;
+        let is_whole = self.passing(seen).filter(is_its_own).count() == self.cases.iter().filter(is_its_own).count();
+        let mut attempts = Vec::new();
+        for mutant in self.candidates.iter().map(|candidate| candidate.mistake.mutant.name) {
+            let own = pairs.iter().zip(&seen.second_round).filter(|(pair, _)| pair.mistake == mutant && is_its_own(&pair.original));
+            let reaction = match own.map(|(pair, result)| reaction(pair.original, result)).min() {
+                None => continue,
+                Some(Reaction::Holds) if !is_whole => Reaction::NotTested { reason: "this target cannot run all of its scenarios".into() },
+                Some(reaction) => reaction,
+            };
+            attempts.push(Attempt { mutant, reaction });
+        }
+        attempts
+    }
+
+    /// The case under the mistake; `None` if the mistake takes its Redis away.
     fn under(&self, candidate: &Candidate, case: &Case) -> Option<Case> {
-        let can_notice = match candidate.fate {
-            None => true,
-            // A check of the files needs no running Redis.
-            Some(MistakeFate::Stillborn { .. }) => Depth::of(case) == Depth::Reads,
-            Some(_) => false,
-        };
-        let (changed, mutant) = (candidate.changed.as_ref().filter(|_| can_notice)?, &candidate.mistake.mutant);
+        let changed = candidate.changed.as_ref().ok()?;
+        let mutant = &candidate.mistake.mutant;
         let redis = match case.redis {
-            Some(index) => Some(changed.counterpart(self.set, index)?),
+            Some(index) => Some(changed.counterpart(&self.set, index)?),
             None => None,
         };
         let scenario = Scenario { name: format!("{}: {}", mutant.name, case.scenario.name), ..case.scenario.as_ref().clone() };
         Some(Case { mutant: Some(mutant), redis, scenario: Arc::new(scenario), ..case.clone() })
+    }
+}
+
+/// The manifests with the mistake, or why it is not made.
+fn make(mistake: &Mistake, set: &ManifestSet, is_target_in_use: bool) -> Result<ManifestSet, MistakeFate> {
+    let changed = mistake.made_in(set).ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent.into() })?;
+    if mistake.exposes_redis && is_target_in_use {
+        return Err(MistakeFate::Undecided { reason: "it would expose Redis on an existing cluster; use another target".into() });
+    }
+    Ok(changed)
+}
+
+fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
+    match early_fate {
+        None => true,
+        // A check of the files needs no running Redis.
+        Some(MistakeFate::Stillborn { .. }) => Depth::of(case) == Depth::Reads,
+        Some(_) => false,
     }
 }
 
@@ -249,17 +313,17 @@ fn reaction(case: &Case, result: &ScenarioResult) -> Reaction {
     }
 }
 
-fn fate(candidate: Candidate, guarantees: &[Challenged], roles: &Roles) -> MistakeFate {
+fn fate(mistake: &Mistake, early_fate: Option<MistakeFate>, guarantees: &[Challenged], roles: &Roles) -> MistakeFate {
     let mut reactions: Vec<(&Reaction, &str)> = Vec::new();
     for guarantee in guarantees {
-        let own = guarantee.mistakes.iter().filter(|attempt| attempt.mutant == candidate.mistake.mutant.name);
+        let own = guarantee.mistakes.iter().filter(|attempt| attempt.mutant == mistake.mutant.name);
         reactions.extend(own.map(|attempt| (&attempt.reaction, guarantee.id.as_str())));
     }
     let ids = |wanted: fn(&Reaction) -> bool| -> Vec<String> {
         reactions.iter().filter(|(reaction, _)| wanted(reaction)).map(|(_, id)| (*id).to_owned()).collect()
     };
-    let harmless: Option<Vec<&str>> = roles.redis.iter().map(candidate.mistake.harmless).collect();
-    match (reactions.iter().min(), candidate.fate) {
+    let harmless: Option<Vec<&str>> = roles.redis.iter().map(mistake.harmless).collect();
+    match (reactions.iter().min(), early_fate) {
         (Some((Reaction::Violated { .. }, _)), _) => {
             MistakeFate::Killed { guarantees: ids(|reaction| matches!(reaction, Reaction::Violated { .. })) }
         }
@@ -281,7 +345,12 @@ fn fate(candidate: Candidate, guarantees: &[Challenged], roles: &Roles) -> Mista
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{plan::mutants::mistakes::MISTAKES, verdicts::mistakes::Proof};
+    use crate::{
+        plan::mutants::mistakes::MISTAKES,
+        report::Purpose,
+        scenario::run::{Executor, Experiments},
+        verdicts::mistakes::Proof,
+    };
     use rstest::rstest;
     use std::cell::RefCell;
 
@@ -293,6 +362,22 @@ mod tests {
         let sample = Case::sample("a", &[]);
         let steps = vec![step(StepType::Given, first), step(StepType::Then, "it holds")];
         Case { guarantee: id.into(), scenario: Arc::new(Scenario { steps: steps.into(), ..sample.scenario.as_ref().clone() }), ..sample }
+    }
+
+    /// The baseline passes, and the function gives each other result.
+    struct Scripted<F>(F);
+
+    impl<F: Fn(&Case) -> ScenarioResult> Executor for Scripted<F> {
+        fn execute(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
+            match purpose {
+                Purpose::Baseline => cases.iter().map(|case| ScenarioResult::sample(&case.guarantee, Outcome::Passed)).collect(),
+                _ => cases.iter().map(&self.0).collect(),
+            }
+        }
+
+        fn is_interrupted(&self) -> bool {
+            false
+        }
     }
 
     /// `failures` has the number of the step at which these fail: `before` and `after` for the starts, `RUN-1` and `READ-1`.
@@ -315,9 +400,13 @@ mod tests {
             result.last_step = Some(step - 1);
             result
         };
-        let challenge = Challenge { set: &set, cases: &cases, passing: cases.iter().collect(), mistakes: &mistakes, is_target_in_use };
-        let (guarantees, mut results) = challenge.run(&|cases| cases.iter().map(result).collect());
-        (guarantees.iter().map(Challenged::proof).collect(), results.remove(0).fate, ran.take())
+        let challenge = Challenge::new(Arc::new(set), cases.to_vec(), &mistakes, is_target_in_use);
+        let executor = Scripted(result);
+        let mut experiments = Experiments::new([&challenge as &dyn Experiment], &executor);
+        let mut run = MutationRun::default();
+        run.mutation.baseline.scenarios = experiments.run_baseline(true);
+        experiments.run_changes(&mut run);
+        (run.mistakes.guarantees.iter().map(Challenged::proof).collect(), run.mistakes.results.remove(0).fate, ran.take())
     }
 
     #[rstest]

@@ -9,6 +9,7 @@ mod blocking;
 mod case;
 mod dry_run;
 mod end;
+mod experiment;
 mod files;
 mod keeping;
 mod mistakes;
@@ -29,6 +30,7 @@ use crate::{
 use attempt::Attempt;
 pub(crate) use binding::hiding_definitions;
 pub(crate) use dry_run::dry_run;
+pub(crate) use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
 pub(crate) use mistakes::Challenge;

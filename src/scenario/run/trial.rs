@@ -1,5 +1,6 @@
-//! Tries mutants: the baseline first, then each mutant on the scenarios that must notice it; the fate of each follows from the results alone.
+//! Says which scenarios must notice a mutant; its fate follows from their results alone.
 
+use super::experiment::{Experiment, Seen};
 use crate::{
     plan::{built_in::BuiltIns, mutants::Mutant},
     scenario::case::{Case, Subject},
@@ -7,6 +8,7 @@ use crate::{
     verdicts::{
         Fate, MutantResult, Outcome, ScenarioResult,
         finding::{Finding, Severity},
+        mistakes::MutationRun,
     },
 };
 use std::{sync::Arc, time::Duration};
@@ -62,7 +64,7 @@ impl Trial {
     }
 
     /// The error that `verify` reports in the scenario that killed the mutant.
-    pub(crate) fn answer(&self, mutated: &[ScenarioResult]) -> Option<Finding> {
+    fn answer(&self, mutated: &[ScenarioResult]) -> Option<Finding> {
         let killing = mutated.iter().find(|result| matches!(self.fate(&[], std::slice::from_ref(result)), Fate::Killed { .. }))?;
         killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)
     }
@@ -99,6 +101,38 @@ impl Trial {
         match lacking {
             Some(reason) if reasons.is_empty() => Fate::Undecided { reason },
             _ => Fate::Survived { reason: reasons.join("; ") },
+        }
+    }
+}
+
+/// One scenario that notices the mutant is enough: the others run only if the first does not.
+impl Experiment for Trial {
+    fn baseline(&self) -> &[Case] {
+        &self.baseline
+    }
+
+    /// The mutant names the step that must fail, and its message.
+    fn needs_baseline(&self) -> bool {
+        false
+    }
+
+    fn first_round(&self, _: &Seen) -> Vec<Case> {
+        self.mutated[..1].to_vec()
+    }
+
+    fn second_round(&self, seen: &Seen) -> Vec<Case> {
+        match self.fate(&seen.baseline, &seen.first_round) {
+            Fate::Killed { .. } => Vec::new(),
+            _ => self.mutated[1..].to_vec(),
+        }
+    }
+
+    fn conclude(&self, seen: &Seen, run: &mut MutationRun) {
+        let mutated = [&seen.first_round[..], &seen.second_round].concat();
+        let result = self.judge(&seen.baseline, &mutated);
+        // After an interruption, what else might have noticed was not tried.
+        if !run.mutation.interrupted || matches!(result.fate, Fate::Killed { .. }) {
+            run.add_mutant(result, self.answer(&mutated));
         }
     }
 }
