@@ -11,6 +11,7 @@ mod tests;
 pub(crate) use crate::base::products::mentions_redis;
 pub use object::error::ManifestError;
 pub(crate) use object::{
+    defaults,
     edit::{Edit, addressed},
     encoding::decode,
     expand::expand_within,
@@ -22,6 +23,7 @@ pub(crate) use object::{
     index::Index,
     meaning::meaning,
     network_policy,
+    resources, setters,
     yaml::only_document,
 };
 pub(crate) use redis::{

@@ -1,5 +1,6 @@
 //! Kubernetes objects as data: reading YAML, finding and editing fields, and what an API server refuses. It knows no Redis.
 
+pub(crate) mod defaults;
 pub(super) mod edit;
 pub(super) mod encoding;
 pub(super) mod error;
@@ -19,9 +20,11 @@ pub(super) mod objects;
 pub mod pointer;
 pub mod quantity;
 pub(super) mod refusal;
+pub(crate) mod resources;
 pub(super) mod scalar;
 pub mod schema;
 pub mod selector;
+pub(crate) mod setters;
 pub(super) mod tree;
 pub(super) mod workload;
 pub(super) mod yaml;

@@ -3,12 +3,11 @@
 use super::{
     addresses, admission,
     controllers::admit_claim,
-    defaults,
     json::{self, key_of, text},
     merge, pods,
     store::{Refusal, Store},
 };
-use crate::manifest::kinds::is_cluster_scoped;
+use crate::manifest::{defaults, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 

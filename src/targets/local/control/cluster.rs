@@ -10,7 +10,7 @@ use super::{
     store::Store,
 };
 use crate::{
-    manifest::{ImageRef, ObjectKey},
+    manifest::{ImageRef, ObjectKey, defaults},
     targets::{
         Skip, TargetError,
         image_store::Pull,
@@ -96,7 +96,7 @@ impl Cluster {
         }
         for class in &self.options.classes {
             let mut class = class.clone();
-            super::defaults::fill(&mut class);
+            defaults::fill(&mut class);
             self.store.create(class)?;
         }
         for (namespace, name, address, port, protocol) in
@@ -109,7 +109,7 @@ impl Cluster {
             if name == "kubernetes" {
                 service["spec"]["ports"][0]["name"] = "https".into();
             }
-            super::defaults::fill(&mut service);
+            defaults::fill(&mut service);
             self.store.create(service)?;
         }
         Ok(())

@@ -7,7 +7,6 @@ mod apply;
 mod clock;
 mod cluster;
 mod controllers;
-mod defaults;
 mod deletion;
 #[cfg(test)]
 mod differential;

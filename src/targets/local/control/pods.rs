@@ -8,7 +8,7 @@ use super::{
     random,
     store::{Refusal, Store},
 };
-use crate::manifest::Quantity;
+use crate::manifest::{Quantity, defaults};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
@@ -80,7 +80,7 @@ pub(super) fn generated_name(owner: &Value) -> String {
 /// Lets the pod in as the API server does: with its service account, default resources and default tolerations, if its namespace allows it.
 pub(super) fn create(store: &Store, mut pod: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
     let namespace = text(&pod, "/metadata/namespace").to_owned();
-    super::defaults::fill(&mut pod);
+    defaults::fill(&mut pod);
     default(&mut pod, "/spec/serviceAccountName", json!("default"));
     let account = text(&pod, "/spec/serviceAccountName").to_owned();
     pod["spec"]["serviceAccount"] = account.clone().into();

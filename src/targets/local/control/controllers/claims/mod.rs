@@ -5,7 +5,7 @@ mod provision;
 
 use super::{
     super::{
-        admission, defaults, deletion, events,
+        admission, deletion, events,
         events::Level,
         json,
         json::{key_of, list, text},
@@ -15,7 +15,7 @@ use super::{
     Context,
     node_selector::volume_is_for,
 };
-use crate::manifest::{Quantity, selector};
+use crate::manifest::{Quantity, defaults, selector};
 pub(super) use classes::waits_for_consumer;
 use serde_json::{Value, json};
 use std::sync::Arc;

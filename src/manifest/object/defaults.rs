@@ -1,11 +1,14 @@
 //! Fills in what the API server fills in, as far as controllers, `kubectl get` or a step would look at it.
 
-use super::json::{complete, default, entry, has, list, map, map_mut, number, set, text};
+use super::{
+    json::{has, list, map, number, text},
+    setters::{complete, default, entry, map_mut, set},
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 /// Fills in the defaults of an object of any served kind.
-pub(super) fn fill(object: &mut Value) {
+pub(crate) fn fill(object: &mut Value) {
     match text(object, "/kind") {
         "Pod" => {
             pod(object, "/spec");
