@@ -22,8 +22,7 @@ pub(crate) use object::{
     image::Family,
     index::Index,
     meaning::meaning,
-    network_policy,
-    resources, setters,
+    network_policy, resources, setters,
     yaml::only_document,
 };
 pub(crate) use redis::{

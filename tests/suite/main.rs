@@ -37,6 +37,7 @@ mod shards;
 mod support;
 mod survival;
 mod traffic;
+mod twins;
 mod unproven;
 mod vocabulary;
 mod waits;

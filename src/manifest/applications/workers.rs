@@ -3,6 +3,7 @@
 use super::{Applications, FaultKind, client::Client, destination::Network};
 use crate::manifest::{
     Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to, redis::roles::clients::settings, render::compose::Dns,
+    resources::names_kind,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ impl Object {
     pub(crate) fn is_called(&self, name: &str) -> bool {
         let mut parts = name.rsplit('/');
         parts.next().is_some_and(|name| name == self.name() || name == self.written_name() || self.is_of_volume(name))
-            && parts.all(|part| part == self.namespace() || part.eq_ignore_ascii_case(self.kind()))
+            && parts.all(|part| part == self.namespace() || names_kind(part, self.kind()))
     }
 }
 

@@ -99,3 +99,19 @@ pub(crate) fn of_word(word: &str) -> Option<&'static Resource> {
     };
     RESOURCES.iter().find(fits)
 }
+
+/// Further kinds of Kubernetes and of wide-spread extensions.
+const OTHER_KINDS: &str = "Application AuthorizationPolicy Certificate CiliumNetworkPolicy DestinationRule ExternalSecret Gateway \
+    HelmRelease HTTPRoute IngressRoute IngressRouteTCP Issuer Kustomization Lease PeerAuthentication Redis RedisCluster RedisFailover \
+    RedisReplication RedisSentinel ReplicationController Rollout Route ScaledObject SealedSecret SecretStore TCPRoute TLSRoute \
+    VerticalPodAutoscaler VirtualService VolumeSnapshot";
+
+/// Whether the word names a kind that is known to exist.
+pub(crate) fn is_kind(word: &str) -> bool {
+    of_word(word).is_some() || is_cluster_scoped(word) || OTHER_KINDS.split(' ').any(|kind| kind.eq_ignore_ascii_case(word))
+}
+
+/// Whether the word names this kind, as `svc` names `Service`.
+pub(crate) fn names_kind(word: &str, kind: &str) -> bool {
+    word.eq_ignore_ascii_case(kind) || of_word(word).is_some_and(|resource| resource.kind == kind)
+}

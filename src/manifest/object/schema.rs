@@ -265,6 +265,20 @@ pub(in crate::manifest) fn decode_object(api_version: &str, kind: &str, value: &
     KINDS.iter().find(|(version, name, _)| (*version, *name) == (api_version, kind)).map(|(_, _, decode)| decode(value))
 }
 
+/// Whether objects of this kind can have a field at the pointer; `None` for a kind that is not among the API server's own.
+pub(crate) fn has_field(api_version: &str, kind: &str, at: &str) -> Option<bool> {
+    let mut object = Value::Null;
+    let mut leaf = String::new();
+    for token in at.trim_start_matches('/').rsplit('/') {
+        let is_index = token.parse::<usize>().is_ok();
+        object = if is_index { Value::Array(vec![object]) } else { Value::Object(Map::from_iter([(pointer::unescape(token), object)])) };
+        leaf = format!("/{}{leaf}", if is_index { "0" } else { token });
+    }
+    let decoded = decode_object(api_version, kind, &object)?;
+    // The null at the end need not fit the type of its field.
+    Some(decoded.unknown.is_empty() && decoded.misfit.is_none_or(|misfit| misfit.at == leaf))
+}
+
 /// The kind of this version that differs from `kind` only in case.
 pub(in crate::manifest) fn meant_kind(api_version: &str, kind: &str) -> Option<&'static str> {
     KINDS

@@ -26,6 +26,9 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
         if answer.status.is_silence() {
             return Some(Failure::violated(format!("{} gets no answer: {}", command.split(' ').next()?, answer.text)));
         }
+        if let Some(doubt) = answer.status.doubt().filter(|_| expected == "ERR") {
+            return Some(Failure::broken(format!("Redis answers {:?}; {doubt}", answer.text)));
+        }
         let is_expected = answer.text == expected || answer.status.is_error() && answer.text.split(' ').next() == Some(expected);
         let on = if answers.len() > 1 { format!(" on {}", answer.origin.title) } else { String::new() };
         let failure = Failure::violated(format!("Redis answers {:?}{on} and not {expected:?}", answer.text));

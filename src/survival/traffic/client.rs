@@ -4,7 +4,7 @@ use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
         DISTRUSTED, connect_failed,
-        wire::{Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Pipeline, Reply, Tally, Value, Wanted, What},
+        wire::{Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Outcome, Pipeline, Question, Reply, Tally, Value, Wanted, What},
     },
     compare::compare,
     link::{Link, Records},
@@ -211,16 +211,19 @@ impl Client {
         self.replies(format!("{} at {endpoint}", names.join(", ")), op, commands.len(), limits).await
     }
 
-    /// One command on each of several connections, which are all open at the same time.
-    pub(crate) async fn command_at_once(
-        &self,
-        endpoint: &Endpoint,
-        args: &[&str],
-        connections: usize,
-        limits: Limits,
-    ) -> Result<Vec<Reply>, TrafficError> {
-        let op = Op::AtOnce { address: self.seen(endpoint), command: args.iter().map(|&arg| arg.into()).collect(), connections, limits };
-        self.replies(format!("{connections} connections to {endpoint}"), op, connections, limits).await
+    /// One command of a feature, with an outcome for each of its connections.
+    pub(crate) async fn ask(&self, endpoint: &Endpoint, question: Question) -> Result<Vec<Outcome>, TrafficError> {
+        let count = question.connections;
+        let limit = question.limits.exchange() + question.limits.answer() + GRACE;
+        let mut records = self.link.ask(format!("a command at {endpoint}"), Op::Ask { address: self.seen(endpoint), question }).await?;
+        let mut outcomes = Vec::new();
+        loop {
+            match records.within(limit).await? {
+                What::Outcome { outcome } => outcomes.push(outcome),
+                What::Done if outcomes.len() == count => return Ok(outcomes),
+                other => return Err(records.unexpected(&other)),
+            }
+        }
     }
 
     async fn replies(&self, doing: String, op: Op, count: usize, limits: Limits) -> Result<Vec<Reply>, TrafficError> {

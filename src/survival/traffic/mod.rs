@@ -27,7 +27,10 @@ pub use agent::{
     NOBODYS,
     wire::{Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing, Tally, Tls, Value, Verify, WriteKind},
 };
-pub(crate) use agent::{is_unresolved, was_not_sent};
+pub(crate) use agent::{
+    is_unresolved, was_not_sent,
+    wire::{Outcome, Question, Session, Tree},
+};
 pub use client::{Client, Holding, HttpAnswer, HttpRequest};
 pub use comparison::{Comparison, Difference, Loss};
 pub use endpoint::{ClientCertificate, ClusterRoute, Endpoint, NotAnEndpoint, Secret, Sentinels};

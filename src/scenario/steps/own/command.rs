@@ -7,7 +7,7 @@ use crate::{
     },
     scenario::{
         runbook::{Block, Ended, Runbook},
-        steps::{Failure, Step, World},
+        steps::{Failure, Step, World, client_pods::client_in},
     },
     survival::traffic::Client,
     targets::Target,
@@ -74,7 +74,7 @@ impl World {
             target: self.stage.target_of_runbooks().await?,
             folder,
             environment,
-            client: self.client_in(&namespace).await?,
+            client: client_in(self, &namespace).await?,
             reached: Arc::clone(self.grounds.reached.get_or_insert_default()),
         })
     }
@@ -91,8 +91,8 @@ fn variables(service: &str, port_name: Option<&str>, address: SocketAddr) -> Vec
 }
 
 impl LocalCommand {
-    /// The exit code and the standard output; after a failure also the standard error.
-    pub(in crate::scenario::steps) async fn run(&self) -> Step<(i32, String)> {
+    /// The exit code, the standard output and the standard error.
+    pub(in crate::scenario::steps) async fn run(&self) -> Step<(i32, String, String)> {
         let output = self.runbook.run(&self.block, Arc::clone(&self.target), &self.folder, &self.environment, LIMIT).await;
         let output = output.map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
         self.reached.fetch_or(!output.calls.is_empty(), Ordering::Relaxed);
@@ -101,10 +101,10 @@ impl LocalCommand {
             return broken(format!("could not be tested: {trouble}"));
         }
         match output.ended {
-            Ended::Code(0) => Ok((0, output.stdout)),
+            Ended::Code(0) => Ok((0, output.stdout, output.stderr)),
             Ended::Code(126 | 127) => broken(format!("cannot be run: {}", output.stderr.trim())),
             Ended::Code(_) if self.client.has_ended() => broken("failed, but the client pod that relays its connections has ended".into()),
-            Ended::Code(code) => Ok((code, output.stdout + &output.stderr)),
+            Ended::Code(code) => Ok((code, output.stdout, output.stderr)),
             ended @ (Ended::Signal(_) | Ended::OutOfTime(_)) => broken(format!("gave no answer: {ended}")),
         }
     }

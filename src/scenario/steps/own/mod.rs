@@ -116,7 +116,7 @@ impl World {
             }
             Ask::Answers => {
                 self.grounds.has_asked = true;
-                Reply::Answers(self.last_answers()?)
+                Reply::Answers(super::last_answers(self)?)
             }
             Ask::Service(name) => Reply::Address(self.port_of_service(&name).await?),
             Ask::Master => Reply::Url(Hidden(self.port_of_master().await?.url())),

@@ -6,6 +6,7 @@ use crate::{
     report::evidence::Evidence,
     scenario::steps::{
         Failure, Step, World,
+        client_pods::client_in,
         stage::{
             names,
             services::{services, targets},
@@ -71,7 +72,8 @@ pub(super) struct Master {
 
 impl Master {
     pub(super) fn url(&self) -> String {
-        let user = encoded(self.login.username.as_deref().unwrap_or_default());
+        // `redis-cli` takes an empty user for a name.
+        let user = encoded(self.login.username.as_deref().unwrap_or("default"));
         let login = self.login.password.as_ref().map(|password| format!("{user}:{}@", encoded(password.expose())));
         format!("redis://{}{}/{}", login.unwrap_or_default(), self.address, self.login.db)
     }
@@ -119,7 +121,7 @@ impl World {
         if let Some(known) = self.state.get::<Ports>().all.get(&key) {
             return Ok(known.address);
         }
-        let client = self.client_in(&namespace).await?;
+        let client = client_in(self, &namespace).await?;
         let broken = |error: std::io::Error| Failure::broken(format!("no port on loopback can be opened: {error}"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(broken)?;
         let address = listener.local_addr().map_err(broken)?;
@@ -136,7 +138,7 @@ impl World {
     pub(super) async fn point_ports(&mut self) -> Step {
         let ended = self.state.get::<Ports>().all.values().filter(|port| port.way.borrow().client.has_ended());
         for (namespace, way) in ended.map(|port| (port.namespace.clone(), port.way.clone())).collect::<Vec<_>>() {
-            let client = self.client_in(&namespace).await?;
+            let client = client_in(self, &namespace).await?;
             way.send_modify(|way| way.client = client);
         }
         let Some(way) = self.state.get::<Ports>().all.get(MASTER).map(|port| port.way.clone()) else { return Ok(()) };

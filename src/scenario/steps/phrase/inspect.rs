@@ -6,7 +6,7 @@ use crate::{
     rules,
     scenario::steps::{
         Function,
-        words::{Check, GRAMMAR},
+        words::{Check, Command, GRAMMAR},
     },
 };
 use cucumber::gherkin::Step;
@@ -32,6 +32,9 @@ pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String
     let expression =
         Function::with_attributes().find(|function| function.matches(step)).map(|function| readable(function.pattern.as_str()));
     let strings = GRAMMAR.strings(&expression.unwrap_or_default(), &step.value)?;
+    if let Some((_, line)) = strings.first().filter(|_| Property::SendsRedisCommand.is_of(step)) {
+        line.parse::<Command>()?;
+    }
     let check = Check::of_step(&step.value);
     check.iter().try_for_each(Check::validate)?;
     let may_be_absent = check.is_some_and(|check| check.is_about_existence());

@@ -1,15 +1,20 @@
 //! What came back for one request, whatever its kind.
 
+use super::typed::{NIL, Shape, Typed};
 use crate::{
     base::redact::Redactor,
     manifest::{Object, Place},
-    scenario::steps::words::{Scale, Units},
+    scenario::steps::words::{Command, Meaning, Nothing, Units},
+    survival::traffic::Tree,
 };
 use serde_json::Value;
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 /// Characters of an answer that a message shows.
 const SHOWN: usize = 400;
+/// How the errors of Redis begin. `redis-cli` prints them, and exits with 0.
+const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGROUP \
+    NOPERM NOQUORUM NOREPLICAS NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Status {
@@ -17,11 +22,46 @@ pub(in crate::scenario::steps) enum Status {
     Exit(i32),
     /// Of Redis or a tool.
     Result,
-    Error,
+    Error(ErrorOrigin),
+    /// `redis-cli` printed an error, and its exit code is 0.
+    PrintedError(ErrorOrigin),
     /// The request may have been carried out.
     NoAnswer,
     /// The request was not delivered, so it is safe to send it again.
     NotSent,
+}
+
+/// What an error refuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::scenario::steps) enum ErrorOrigin {
+    /// What the step asks about.
+    Request,
+    Connection,
+    Login,
+    /// The arguments of the command.
+    Syntax,
+    /// A command that no Redis has.
+    Name,
+}
+
+impl ErrorOrigin {
+    /// Of an error that Redis sent.
+    pub(super) fn of(error: &str, command: Option<&Command>) -> Self {
+        let error = error.to_lowercase();
+        let begins_with = |starts: &[&str]| starts.iter().any(|start| error.starts_with(start));
+        let is_made_up = command.is_some_and(|command| !command.is_of_module() && !Command::is_name(&command.name()));
+        if begins_with(&["wrongpass", "noauth", "err invalid password"]) {
+            Self::Login
+        } else if begins_with(&["denied", "err max number of clients"]) {
+            Self::Connection
+        } else if begins_with(&["err wrong number of arguments", "err syntax error", "err unknown subcommand", "err unknown option"]) {
+            Self::Syntax
+        } else if begins_with(&["err unknown command"]) && is_made_up {
+            Self::Name
+        } else {
+            Self::Request
+        }
+    }
 }
 
 impl Status {
@@ -30,11 +70,35 @@ impl Status {
     }
 
     pub(in crate::scenario::steps) fn is_error(self) -> bool {
-        matches!(self, Self::Http(400..) | Self::Exit(1..) | Self::Error)
+        matches!(self, Self::Http(400..) | Self::Exit(1..) | Self::Error(_) | Self::PrintedError(_))
     }
 
     pub(in crate::scenario::steps) fn is_silence(self) -> bool {
         matches!(self, Self::NoAnswer | Self::NotSent)
+    }
+
+    /// The HTTP status or the exit code.
+    pub(super) fn code(self) -> Option<i32> {
+        match self {
+            Self::Http(status) => Some(status.into()),
+            Self::Exit(code) => Some(code),
+            Self::PrintedError(_) => Some(0),
+            Self::Result | Self::Error(_) | Self::NoAnswer | Self::NotSent => None,
+        }
+    }
+
+    /// Why this error does not show that Redis refuses the command.
+    pub(in crate::scenario::steps) fn doubt(self) -> Option<&'static str> {
+        let (Self::Error(origin) | Self::PrintedError(origin)) = self else { return None };
+        match origin {
+            ErrorOrigin::Request => None,
+            ErrorOrigin::Connection => {
+                Some("the connection was refused, so the command was not tried; if that is meant, write: is the error \"…\"")
+            }
+            ErrorOrigin::Login => Some("the login failed, so the command was not tried; correct it, or write: is the error \"WRONGPASS\""),
+            ErrorOrigin::Syntax => Some("Redis refuses these arguments, not the command; correct them"),
+            ErrorOrigin::Name => Some("no Redis has a command of this name; correct it"),
+        }
     }
 }
 
@@ -42,15 +106,59 @@ impl Status {
 #[derive(Clone, Debug)]
 pub(super) enum Kind {
     Other,
-    /// The words of a Redis command.
-    Command(Vec<String>),
+    Command(Command),
+    /// A command for a shell.
+    Script(String),
     Setting(String),
+    Log,
     /// How many answers there are.
     Number,
-    /// An object or a file of YAML, whose fields have lines.
-    Document(Arc<Object>),
-    /// An object or a file that does not exist.
-    Missing,
+    /// An object of the manifests.
+    Object(Arc<Object>),
+    /// The fields of one document of YAML or JSON have lines.
+    File(Option<Arc<Object>>),
+    /// An object or a file that does not exist, perhaps with a reason to doubt its name.
+    Missing(Option<String>),
+}
+
+impl Kind {
+    pub(super) fn document(&self) -> Option<&Object> {
+        if let Self::Object(object) | Self::File(Some(object)) = self { Some(object) } else { None }
+    }
+
+    /// The Redis command, also if `redis-cli` sent it.
+    pub(super) fn command(&self) -> Option<Command> {
+        match self {
+            Self::Command(command) => Some(command.clone()),
+            Self::Script(script) => Command::of_script(script),
+            _ => None,
+        }
+    }
+
+    pub(super) fn setting(&self) -> Option<String> {
+        if let Self::Setting(name) = self { Some(name.clone()) } else { self.command()?.setting() }
+    }
+
+    /// Whether it is one of these Redis commands.
+    pub(super) fn is(&self, names: &str) -> bool {
+        self.command().is_some_and(|command| command.is(names))
+    }
+
+    /// Of the whole answer.
+    pub(super) fn meaning(&self) -> Meaning {
+        match self {
+            Self::Setting(name) => Meaning::of_setting(name),
+            _ => self.command().map_or(Meaning::UNKNOWN, |command| command.meaning()),
+        }
+    }
+
+    pub(super) fn units(&self) -> Units {
+        match self.document() {
+            Some(object) if object.json["services"].is_object() => Units::Compose,
+            Some(_) => Units::Kubernetes,
+            None => Units::Redis,
+        }
+    }
 }
 
 /// A request to one receiver.
@@ -64,53 +172,96 @@ pub(in crate::scenario::steps) struct Origin {
 }
 
 impl Origin {
+    /// An answer of which only the text is known.
     pub(super) fn answer(&self, status: Status, text: &str) -> Answer {
-        let (origin, text) = (self.clone(), text.trim().to_owned());
-        Answer { origin, status, text, json: None, headers: Vec::new(), took: Duration::ZERO, is_expected_error: false }
+        Answer { status, ..self.typed(Typed::of_text(text.trim())) }
     }
 
-    /// An answer with a structure. `Null` is what does not exist.
-    pub(super) fn value(&self, json: Value) -> Answer {
-        Answer { text: self.text_of(&json), json: Some(json), ..self.answer(Status::Result, "") }
-    }
-
-    /// Redis's lists have spaces between their items, as `redis-cli` prints them.
-    pub(super) fn text_of(&self, value: &Value) -> String {
-        match (value, &self.kind) {
-            (Value::String(text), _) => text.clone(),
-            (Value::Null, Kind::Command(_)) => "(nil)".into(),
-            (Value::Array(items), Kind::Command(_)) => items.iter().map(|item| self.text_of(item)).collect::<Vec<_>>().join(" "),
-            _ => value.to_string(),
+    pub(super) fn typed(&self, value: Typed) -> Answer {
+        Answer {
+            origin: self.clone(),
+            status: Status::Result,
+            text: value.text.clone(),
+            value,
+            reply: None,
+            gap: None,
+            standard_error: String::new(),
+            headers: Vec::new(),
+            took: Duration::ZERO,
+            is_expected_error: false,
         }
     }
 
-    /// How to read the numbers of the whole answer, or of this field.
-    pub(super) fn scale(&self, field: Option<&str>) -> Scale {
-        match &self.kind {
-            Kind::Command(words) => Scale::of(field.filter(|name| !name.starts_with('/')).unwrap_or(subject_of(words)), Units::Redis),
-            Kind::Setting(name) => Scale::of(name, Units::Redis),
-            Kind::Document(object) if object.json["services"].is_object() => Scale::of(field.unwrap_or_default(), Units::Compose),
-            Kind::Document(_) => Scale::of(field.unwrap_or_default(), Units::Kubernetes),
-            Kind::Other | Kind::Number | Kind::Missing => Scale::of(field.unwrap_or_default(), Units::Redis),
+    /// `None` is a setting that Redis does not know.
+    pub(super) fn setting(&self, value: Option<&str>) -> Answer {
+        self.typed(match value {
+            None => Typed::new(Shape::Nothing, NIL),
+            Some(text) if self.kind.meaning().nothing == Nothing::Unset("") => Typed::text(text),
+            Some(text) => Typed::reported(text),
+        })
+    }
+
+    /// The answer to a Redis command. That to `CONFIG GET` is the value, and that to `SCAN` the items.
+    pub(super) fn reply(&self, command: &Command, tree: &Tree) -> Answer {
+        let page = if let (Tree::List(parts), Some(_)) = (tree, command.cursor()) { &parts[..] } else { &[] };
+        let whole = Typed::of_reply(tree, command.layout().filter(|_| page.is_empty()));
+        let mut answer = match (page, &whole.shape) {
+            ([cursor, items], _) => self.page(command, cursor, items),
+            (_, Shape::Map(fields)) if command.setting().is_some() => self.setting(fields.first().map(|(_, value)| value.text.as_str())),
+            _ => self.typed(whole.clone()),
+        };
+        answer.value.alias = Some(whole.text.clone()).filter(|text| *text != answer.text);
+        Answer { text: whole.text.clone(), reply: Some((whole, tree.flat().to_json())), ..answer }
+    }
+
+    fn page(&self, command: &Command, cursor: &Tree, items: &Tree) -> Answer {
+        let mut value = Typed::of_reply(items, command.layout());
+        // A scan may return an item twice.
+        let mut seen = HashSet::new();
+        match &mut value.shape {
+            Shape::Set(items) => items.retain(|item| seen.insert(item.text.clone())),
+            Shape::Map(fields) => fields.retain(|(name, _)| seen.insert(name.clone())),
+            _ => {}
         }
+        let is_whole = command.begins_at_first_page() && cursor.flat().text().as_deref() == Some("0");
+        let gap = "this is only a part of the scan; begin at the cursor 0, and narrow it with MATCH or raise its COUNT";
+        Answer { gap: (!is_whole).then(|| gap.into()), ..self.typed(value) }
+    }
+
+    /// The answer of a command for a shell.
+    pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
+        if code != 0 {
+            return self.answer(Status::Exit(code), &[output, standard_error].concat());
+        }
+        let has_cli = matches!(&self.kind, Kind::Script(script) if Command::has_cli(script));
+        let error = output.lines().map(|line| line.trim_start_matches("(error) ")).find(|line| has_cli && is_error_of_redis(line));
+        let status = error.map_or(Status::Exit(0), |error| Status::PrintedError(ErrorOrigin::of(error, None)));
+        let mut answer = Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
+        if let Some(value) = self.kind.setting().and_then(|name| answer.text.strip_prefix(&name)) {
+            answer.value = Typed { alias: Some(answer.text.clone()), ..self.setting(Some(value.trim())).value };
+        }
+        answer
     }
 }
 
-/// The setting that `CONFIG GET` asks for, or else the command.
-pub(super) fn subject_of(words: &[String]) -> &str {
-    match words {
-        [config, _, setting, ..] if config.eq_ignore_ascii_case("config") => setting,
-        _ => words.first().map_or("", String::as_str),
-    }
+fn is_error_of_redis(line: &str) -> bool {
+    line.split_once(' ').is_some_and(|(first, _)| ERROR_CODES.split(' ').any(|code| code == first))
 }
 
 #[derive(Clone, Debug)]
 pub(in crate::scenario::steps) struct Answer {
     pub(in crate::scenario::steps) origin: Origin,
     pub(in crate::scenario::steps) status: Status,
+    /// All that came back.
     pub(in crate::scenario::steps) text: String,
-    /// `None` if only the text is known, which may still be JSON.
-    pub(super) json: Option<Value>,
+    /// What a check compares.
+    pub(super) value: Typed,
+    /// The whole reply of Redis, into which JSON pointers lead, and the same as RESP 2 gives it.
+    pub(super) reply: Option<(Typed, Value)>,
+    /// Why this is not the whole answer, and the remedy.
+    pub(super) gap: Option<String>,
+    /// Of a command that succeeded. It is no part of the answer.
+    pub(super) standard_error: String,
     pub(super) headers: Vec<(String, String)>,
     /// With the time to connect.
     pub(super) took: Duration,
@@ -125,17 +276,22 @@ impl Answer {
             Status::Http(status) => format!("status {status}"),
             Status::Exit(code) => format!("exit code {code}"),
             Status::Result => "a result".into(),
-            Status::Error => "an error".into(),
+            Status::Error(_) | Status::PrintedError(_) => "an error".into(),
             Status::NoAnswer | Status::NotSent => "no answer".into(),
         };
         match &self.origin.kind {
-            Kind::Command(words) => format!("`{}` at {} returned {status}", words.join(" "), self.origin.title),
+            Kind::Command(command) => format!("`{command}` at {} returned {status}", self.origin.title),
             _ => format!("{} returned {status}", self.origin.title),
         }
     }
 
     pub(super) fn describe(&self, redactor: &Redactor) -> String {
         format!("{}: {}", self.head(), shown(&self.text, redactor))
+    }
+
+    /// The value of each line with this header.
+    pub(super) fn header(&self, name: &str) -> Vec<&str> {
+        self.headers.iter().filter(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str()).collect()
     }
 }
 

@@ -1,334 +1,237 @@
 //! Holds answers against a check. It sends nothing.
 
 use super::{
-    answer::{Answer, Kind, Origin, Status, shown},
-    field::field,
+    answer::{Answer, ErrorOrigin, Kind, Origin, Status},
+    compare::compare,
+    message::{expected, said, unexpected_error, violation},
+    part::{Seen, select},
+    truth::Truth,
+    typed::Typed,
 };
 use crate::{
-    base::{glob::Glob, redact::Redactor},
+    base::redact::Redactor,
     scenario::steps::{
         Failure, Step,
-        words::{Check, Comparison, Part, Reading, Scale, Subject, Value, Which},
+        words::{Check, Comparison, Part, Subject, Which},
     },
 };
-use serde_json::Value as Json;
-use std::{cmp::Ordering, collections::BTreeSet};
 
 /// The most answers that one failure lists.
 const LISTED: usize = 5;
 
-/// The part of an answer that is compared.
-struct Seen {
-    text: String,
-    json: Json,
-}
-
 /// What one answer gives.
-enum Fit {
-    Yes,
-    No(Failure),
+struct Fit<'a> {
+    answer: &'a Answer,
+    truth: Truth,
+    /// The value that decided, if there is one.
+    seen: Option<Seen>,
     /// It is an error that no step expected. Such an answer often quotes what was asked for, so its text proves nothing.
-    Unusable(Failure),
+    is_unusable: bool,
 }
 
 /// Fails unless the selected answers fit. `round` is the number of answers to one repetition of the request.
 pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redactor: &Redactor) -> Step {
-    let (total, which) = (answers.len(), if let Subject::Answers(which) = check.subject { which } else { Which::Each });
-    let mut number;
+    let total = answers.len();
+    let which = if let Subject::Answers(which) = check.subject { which } else { Which::Each };
     let selected = match which {
         Which::First => &mut answers[..round.min(total)],
         Which::Last => &mut answers[total.saturating_sub(round)..],
         Which::Each | Which::Count(..) => answers,
-        Which::Number => {
-            let arrived = answers.iter().filter(|answer| answer.status.is_success()).count();
-            if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_)) {
-                return Err(Failure::broken("no answer is a success, so nothing was counted; if that is intended, write: is 0"));
-            }
-            let title = "the number of successful answers".to_owned();
-            number = [Origin { title, place: None, kind: Kind::Number }.value(arrived.into())];
-            &mut number[..]
-        }
+        Which::Number => &mut [number_of(answers, check)?][..],
     };
-    let (mut fitting, mut unfit, mut unusable) = (0, Vec::new(), Vec::new());
-    for answer in selected {
-        match fit(check, answer, redactor)? {
-            Fit::Yes => {
-                fitting += 1;
-                answer.is_expected_error |= check.comparison.is_about_status();
-            }
-            Fit::No(failure) => unfit.push(failure),
-            Fit::Unusable(failure) => unusable.push(failure),
+    if check.comparison.is_about_status() {
+        for answer in &mut *selected {
+            answer.is_expected_error |= has_status(check, answer) == Truth::Yes;
         }
     }
-    let listed = |head: Option<Failure>, failures: Vec<Failure>| Failure::all(head.into_iter().chain(failures.into_iter().take(LISTED)));
-    let Which::Count(least, most) = which else {
-        unfit.append(&mut unusable);
-        return listed((unfit.len() > LISTED).then(|| Failure::violated(format!("{} of {total} answers do not fit:", unfit.len()))), unfit);
-    };
+    let fits: Vec<Fit<'_>> = selected.iter().map(|answer| Fit::of(check, answer)).collect();
+    match which {
+        Which::Count(least, most) => count(check, &fits, least, most, redactor),
+        _ => each(check, &fits, redactor),
+    }
+}
+
+fn number_of(answers: &[Answer], check: &Check) -> Step<Answer> {
+    let arrived = answers.iter().filter(|answer| answer.status.is_success()).count();
+    if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_)) {
+        return Err(Failure::broken("no answer is a success, so nothing was counted; if that is intended, write: is 0"));
+    }
+    if matches!(answers, [only] if only.origin.kind.is("KEYS SCAN SMEMBERS LRANGE ZRANGE")) {
+        return Err(Failure::broken("this list is one answer; to count its items, write: the length of the answer"));
+    }
+    Ok(Origin { title: "the number of successful answers".into(), place: None, kind: Kind::Number }.typed(Typed::of_json(&arrived.into())))
+}
+
+fn each(check: &Check, fits: &[Fit<'_>], redactor: &Redactor) -> Step {
+    let (unknown, unfit): (Vec<_>, Vec<_>) = fits.iter().filter(|fit| fit.truth != Truth::Yes).partition(|fit| fit.is_unknown());
+    let head = (unfit.len() > LISTED).then(|| Failure::violated(format!("{} of {} answers do not fit:", unfit.len(), fits.len())));
+    Failure::all(head.into_iter().chain(unfit.iter().chain(&unknown).take(LISTED).map(|fit| fit.failure(check, redactor))))
+}
+
+fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &Redactor) -> Step {
+    let total = fits.len();
     if least == 0 && most >= total {
         return Err(Failure::broken(format!("there are only {total} answers, so this check cannot fail; lower its number")));
     }
-    // An answer that could not be read might have been one too many.
-    if fitting >= least && fitting.saturating_add(unusable.len()) <= most {
-        return Ok(());
+    let fitting = fits.iter().filter(|fit| fit.truth == Truth::Yes).count();
+    let unknown: Vec<_> = fits.iter().filter(|fit| fit.is_unknown()).collect();
+    // An answer that fits in part, or that could not be read, might be one too many.
+    let partial: Vec<_> = fits.iter().filter(|fit| fit.truth == Truth::Neither).collect();
+    let are_too_few = fitting + unknown.len() < least;
+    if matches!(fits, [only] if only.answer.value.items().is_some()) && most > 0 && (least > 1 || !partial.is_empty()) {
+        return Err(Failure::broken("this list is one answer; write: the answer contains, or: the length of the answer"));
     }
-    let wanted = match (least, most) {
-        (_, usize::MAX) => format!("at least {least}"),
-        (0, 1..) => format!("at most {most}"),
-        _ => least.to_string(),
-    };
-    if fitting < least {
-        unusable.append(&mut unfit);
-    }
-    listed(Some(Failure::violated(format!("{fitting} of {total} answers fit, and {wanted} should: {}", expected(check)))), unusable)
-}
-
-fn fit(check: &Check, answer: &Answer, redactor: &Redactor) -> Step<Fit> {
-    let failure = |seen: String, wanted: &str| violation(check, &answer.origin, &format!("{seen}; expected {wanted}"));
-    let status = answer.status;
-    let has_status = match &check.comparison {
-        Comparison::Success => Some(status.is_success()),
-        Comparison::Error(text) => Some(status.is_error() && answer.text.contains(text)),
-        Comparison::Status(code) => Some(
-            matches!(status, Status::Http(own) if usize::from(own) == *code)
-                || matches!(status, Status::Exit(own) if usize::try_from(own) == Ok(*code)),
-        ),
-        Comparison::NoAnswer => Some(status.is_silence()),
-        _ => None,
-    };
-    match has_status {
-        Some(true) => return Ok(Fit::Yes),
-        // That no answer is an error proves nothing if none came.
-        Some(false) if status.is_silence() && !answer.is_expected_error && check.forbids_a_status() => {
-            return Ok(Fit::Unusable(failure(answer.describe(redactor), "an answer")));
-        }
-        Some(false) => return Ok(Fit::No(failure(answer.describe(redactor), &expected(check)))),
-        None if !status.is_success() && !answer.is_expected_error => return Ok(Fit::Unusable(unexpected_error(answer, redactor))),
-        None => {}
-    }
-    let part = check.looks_at();
-    let (all, scale) = (seen(answer, &part)?, answer.origin.scale(if let Part::Field(name) = &part { Some(name) } else { None }));
-    if all.is_empty() {
-        let missing = said(check, answer, None, redactor);
-        if let Some(doubt) = doubt(check, answer) {
-            return Err(Failure::broken(format!("{missing}; {doubt}")));
-        }
-        // A mistyped name must not pass.
-        let would_pass = matches!(check.comparison, Comparison::IsNot(_) | Comparison::Lacks(_))
-            || matches!(check.subject, Subject::Answers(Which::Count(0, _))) && check.comparison != Comparison::Present;
-        return match check.comparison {
-            Comparison::Absent => Ok(Fit::Yes),
-            _ if would_pass => Err(Failure::broken(format!("{missing}; correct the name, or write: is absent"))),
-            _ => Ok(Fit::No(failure(missing, &expected(check)))),
+    if are_too_few || fitting + partial.len() > most {
+        let wanted = match (least, most) {
+            (_, usize::MAX) => format!("at least {least}"),
+            (0, 1..) => format!("at most {most}"),
+            _ => least.to_string(),
         };
+        let head = Failure::violated(format!("{fitting} of {total} answers fit, and {wanted} should: {}", expected(check)));
+        let unfit = fits.iter().filter(|fit| are_too_few && matches!(fit.truth, Truth::No | Truth::Vacuous(_)));
+        let listed = partial.into_iter().chain(unfit).take(LISTED).map(|fit| fit.failure(check, redactor));
+        return Failure::all([head].into_iter().chain(listed));
     }
-    if matches!(check.comparison, Comparison::Lacks(_)) && all.iter().any(|seen| seen.json.is_null()) {
-        return Err(Failure::broken(format!(
-            "{}, so nothing was searched; correct the key, or write: is absent",
-            answer.describe(redactor)
-        )));
+    if let Some(first) = unknown.first().filter(|_| fitting < least || fitting + partial.len() + unknown.len() > most) {
+        return Err(first.failure(check, redactor));
     }
-    let Some(other) = all.iter().find(|seen| !holds(&check.comparison, seen, &answer.origin.kind, &part, scale)) else {
-        return Ok(Fit::Yes);
-    };
-    let meaning = scale.meaning(&other.text).map(|meaning| format!(" ({meaning})")).unwrap_or_default();
-    // What is no amount is not outside a range either.
-    let is_no_amount = matches!(&check.comparison, Comparison::Range(low, high)
-        if !meaning.is_empty() || low.iter().chain(high).any(|end| end.compare(&other.text, scale).is_none()));
-    let failure = failure(said(check, answer, Some(other), redactor) + &meaning, &expected(check));
-    Ok(if is_no_amount { Fit::Unusable(failure) } else { Fit::No(failure) })
+    // An upper limit is a denial. If no answer fits, each that has the part must have been able to.
+    let has_part = fits.iter().any(|fit| fit.seen.is_some());
+    for fit in fits.iter().filter(|fit| fitting == 0 && (fit.seen.is_some() || !has_part)) {
+        if let Truth::Vacuous(why) = &fit.truth {
+            return Err(fit.refusal(why, check, redactor));
+        }
+    }
+    Ok(())
 }
 
-/// The failure for an answer that had to be a success.
-pub(super) fn unexpected_error(answer: &Answer, redactor: &Redactor) -> Failure {
-    Failure::violated(format!("{}; expected a success", answer.describe(redactor))).standing_at(answer.origin.place.clone())
+impl<'a> Fit<'a> {
+    fn of(check: &Check, answer: &'a Answer) -> Self {
+        let plain = |truth| Self { answer, truth, seen: None, is_unusable: false };
+        if check.comparison.is_about_status() {
+            return plain(has_status(check, answer));
+        }
+        let denied = check.comparison.denied();
+        let (truth, seen) = has_value(denied.as_ref().unwrap_or(&check.comparison), denied.is_some(), &check.looks_at(), answer);
+        // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
+        let is_quotation = matches!(check.comparison, Comparison::Contains(_) | Comparison::Is(_) | Comparison::Matches(_));
+        let is_quoted = matches!(answer.status, Status::PrintedError(_)) && is_quotation && truth == Truth::Yes;
+        if answer.status.is_success() || answer.is_expected_error || is_quoted {
+            return Self { seen, ..plain(if denied.is_some() { truth.denied() } else { truth }) };
+        }
+        Self { is_unusable: true, ..plain(wrong_arguments(answer).unwrap_or(Truth::Neither)) }
+    }
+
+    fn is_unknown(&self) -> bool {
+        matches!(self.truth, Truth::Unknown(_))
+    }
+
+    fn said(&self, check: &Check, redactor: &Redactor) -> String {
+        let special = self.seen.as_ref().and_then(|seen| seen.meaning.special(&seen.value.text));
+        said(check, self.answer, self.seen.as_ref(), redactor) + &special.map(|meaning| format!(" ({meaning})")).unwrap_or_default()
+    }
+
+    fn refusal(&self, why: &str, check: &Check, redactor: &Redactor) -> Failure {
+        Failure::broken(format!("{}; {why}", self.said(check, redactor)))
+    }
+
+    fn failure(&self, check: &Check, redactor: &Redactor) -> Failure {
+        let wanted = match &self.truth {
+            _ if self.is_unusable => return unexpected_error(self.answer, redactor),
+            Truth::Unknown(why) => return self.refusal(why, check, redactor),
+            Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
+            Truth::Neither if matches!(check.subject, Subject::Answers(Which::Count(0, _))) => "that no part of it fits".into(),
+            _ => expected(check),
+        };
+        violation(check, &self.answer.origin, &format!("{}; expected {wanted}", self.said(check, redactor)))
+    }
 }
 
-/// Nothing if the part is missing.
-fn seen(answer: &Answer, part: &Part) -> Step<Vec<Seen>> {
-    let json = answer.json.clone().or_else(|| serde_json::from_str(&answer.text).ok());
-    let is_reply = matches!(answer.origin.kind, Kind::Command(_));
-    let values = match part {
-        _ if answer.json == Some(Json::Null) && !is_reply => Vec::new(),
-        Part::Whole => return Ok(vec![Seen { text: answer.text.clone(), json: json.unwrap_or_else(|| answer.text.as_str().into()) }]),
-        Part::Field(name) => {
-            // A string in Redis may hold JSON.
-            let inner = json.as_ref().and_then(Json::as_str).and_then(|text| serde_json::from_str::<Json>(text).ok());
-            field(inner.as_ref().or(json.as_ref()), &answer.text, name)
-        }
-        Part::Header(_) if !matches!(answer.status, Status::Http(_)) => {
-            return Err(Failure::broken(format!("{}, which has no headers; only an HTTP answer has", answer.head())));
-        }
-        Part::Header(name) => {
-            answer.headers.iter().filter(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str().into()).collect()
-        }
-        Part::Duration => vec![format!("{:.1} ms", answer.took.as_secs_f64() * 1000.0).into()],
-        Part::Length => match json {
-            Some(Json::Null) => Vec::new(),
-            Some(Json::Array(items)) => vec![items.len().into()],
-            Some(Json::Object(entries)) => vec![entries.len().into()],
-            _ => vec![answer.text.chars().count().into()],
+/// A command that Redis cannot read says nothing about the deployment.
+fn wrong_arguments(answer: &Answer) -> Option<Truth> {
+    answer.status.doubt().filter(|_| answer.status == Status::Error(ErrorOrigin::Syntax)).map(Truth::unknown)
+}
+
+fn has_status(check: &Check, answer: &Answer) -> Truth {
+    let status = answer.status;
+    let doubt = status.doubt();
+    match &check.comparison {
+        // That no answer is an error proves nothing if none came.
+        _ if status.is_silence() && !answer.is_expected_error && check.forbids_a_status() => Truth::Neither,
+        Comparison::NoAnswer => status.is_silence().into(),
+        _ if status.is_silence() => Truth::No,
+        Comparison::Status(wanted) => match status.code() {
+            Some(code) if matches!(status, Status::Http(_)) || *wanted < 256 => (usize::try_from(code) == Ok(*wanted)).into(),
+            _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
         },
-    };
-    Ok(values.into_iter().map(|json| Seen { text: answer.origin.text_of(&json), json }).collect())
-}
-
-fn holds(comparison: &Comparison, seen: &Seen, kind: &Kind, part: &Part, scale: Scale) -> bool {
-    let is = |value: &Value| {
-        let is_amount =
-            value.is_number || (value.has_unit() || seen.text.ends_with('i')) && matches!(kind, Kind::Setting(_) | Kind::Document(_));
-        let letters = |text: &str| text.chars().collect::<BTreeSet<_>>();
-        seen.text == value.text
-            || *part != Part::Whole && serde_json::from_str::<Json>(&value.text).is_ok_and(|json| json == seen.json)
-            || is_amount && value.compare(&seen.text, scale) == Some(Ordering::Equal)
-            || matches!(kind, Kind::Setting(name) if name == "notify-keyspace-events") && letters(&seen.text) == letters(&value.text)
-    };
-    let within = |end: &Option<Value>, beyond: Ordering| {
-        end.as_ref().is_none_or(|end| end.compare(&seen.text, scale).is_some_and(|order| order != beyond))
-    };
-    match comparison {
-        Comparison::Is(value) | Comparison::HasAt(value, _) => is(value),
-        Comparison::IsNot(value) => !is(value),
-        Comparison::Contains(text) => seen.text.contains(text),
-        Comparison::Lacks(text) => !seen.text.contains(text),
-        Comparison::Matches(pattern) => {
-            let glob = Glob::stars(pattern);
-            match &seen.json {
-                Json::Array(items) => !items.is_empty() && items.iter().all(|item| item.as_str().is_some_and(|item| glob.matches(item))),
-                _ => !seen.json.is_null() && glob.matches(&seen.text),
-            }
+        Comparison::Error(text) if status.is_error() && answer.text.contains(text) => {
+            let is_vague = ["", "ERR"].contains(&text.trim()) || status == Status::Error(ErrorOrigin::Name);
+            doubt.filter(|_| is_vague && !check.forbids_a_status()).map_or(Truth::Yes, Truth::unknown)
         }
-        Comparison::Range(low, high) => {
-            scale.meaning(&seen.text).is_none() && within(low, Ordering::Less) && within(high, Ordering::Greater)
+        Comparison::Error(text) if status.is_error() && answer.text.to_lowercase().contains(&text.to_lowercase()) => {
+            Truth::unknown("the error has this text with other capitals; write it as it is")
         }
-        Comparison::Present => !is_nothing(&seen.json, kind),
-        Comparison::Absent => is_nothing(&seen.json, kind),
-        Comparison::Success | Comparison::Error(_) | Comparison::Status(_) | Comparison::NoAnswer => false,
+        Comparison::Success if status.is_success() => Truth::Yes,
+        _ => wrong_arguments(answer).or(doubt.map(Truth::vacuous)).unwrap_or(Truth::No),
     }
 }
 
-/// Redis gives an empty list for a hash, list or set that does not exist.
-fn is_nothing(value: &Json, kind: &Kind) -> bool {
-    value.is_null() || matches!(kind, Kind::Command(_)) && value.as_array().is_some_and(|items| items.iter().all(Json::is_null))
-}
-
-/// Why a field that was not found may still be there.
-fn doubt(check: &Check, answer: &Answer) -> Option<&'static str> {
-    let Part::Field(name) = check.looks_at() else { return None };
-    let json = answer.json.clone().or_else(|| serde_json::from_str(&answer.text).ok());
-    let grandparent = name.rsplitn(3, '/').nth(2).unwrap_or_default();
-    match (&answer.origin.kind, &check.subject, json) {
-        (Kind::Document(_), ..) if !name.starts_with('/') => Some("write the whole JSON pointer, such as /spec/replicas"),
-        (_, Subject::Reading(_), None) if name.starts_with('/') => Some("it is not one document of YAML or JSON; name the object instead"),
-        (_, _, json) if check.comparison == Comparison::Absent && json.as_ref().is_none_or(|json| json.pointer(grandparent).is_none()) => {
-            name.starts_with('/').then_some("its parents are missing too; correct the pointer, or check the first part that is missing")
-        }
-        _ => None,
-    }
-}
-
-/// What was seen, for a message.
-fn said(check: &Check, answer: &Answer, seen: Option<&Seen>, redactor: &Redactor) -> String {
-    let (title, text) = (&answer.origin.title, seen.map(|seen| shown(&seen.text, redactor)));
-    let is_of_files = matches!(check.subject, Subject::Reading(Reading::File(_) | Reading::Object(_)));
-    let part = match (&answer.origin.kind, check.looks_at(), &text) {
-        (Kind::Document(object), _, Some(_)) if object.kind() == "Secret" => return format!("{title} has another value"),
-        (Kind::Document(_), Part::Field(name), _) => return format!("{title} has {} at {name}", text.as_deref().unwrap_or("nothing")),
-        (Kind::Setting(name), _, None) => return format!("Redis knows no setting {name}"),
-        (Kind::Setting(_) | Kind::Number, Part::Whole, _) => {
-            return format!("{title} is {}", redactor.text(&seen.map(|seen| seen.json.to_string()).unwrap_or_default()));
-        }
-        (_, Part::Whole, None) => return format!("there is no {title}"),
-        (_, Part::Whole, _) if is_of_files && check.is_about_existence() => return format!("{title} exists"),
-        // A file may hold secrets that no name gives away.
-        (_, Part::Whole, _) if is_of_files => return format!("{title} does not fit"),
-        (_, Part::Field(name), None) if is_of_files => return format!("{title} has no {name}"),
-        (_, Part::Whole, _) | (_, Part::Field(_), None) => return answer.describe(redactor),
-        (_, Part::Field(_), _) if check.part == Part::Whole => return answer.describe(redactor),
-        (_, Part::Field(name), _) => name,
-        (_, Part::Header(name), _) => format!("the header {name}"),
-        (_, Part::Duration, _) => "its duration".into(),
-        (_, Part::Length, _) => "its length".into(),
-    };
-    format!("{}, and {part} is {}", answer.head(), text.as_deref().unwrap_or("absent"))
-}
-
-fn expected(check: &Check) -> String {
-    let is_reading = matches!(check.subject, Subject::Reading(_));
-    let noun = if is_reading || check.part != Part::Whole { "a text" } else { "an answer" };
-    let wanted = match &check.comparison {
-        Comparison::Is(value) => value.to_string(),
-        Comparison::IsNot(value) => format!("anything but {value}"),
-        Comparison::Contains(text) => format!("{noun} with \"{text}\""),
-        Comparison::Lacks(text) => format!("{noun} without \"{text}\""),
-        Comparison::Matches(pattern) => format!("{noun} that matches \"{pattern}\""),
-        Comparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
-        Comparison::Range(Some(low), None) => format!("at least {low}"),
-        Comparison::Range(None, high) => format!("at most {}", high.as_ref().map(Value::to_string).unwrap_or_default()),
-        Comparison::Present => "it to be present".into(),
-        Comparison::Absent => "it to be absent".into(),
-        Comparison::HasAt(value, _) if is_reading => value.to_string(),
-        Comparison::HasAt(value, pointer) => format!("JSON with {} at {pointer}", value.text),
-        Comparison::Success => "a success".into(),
-        Comparison::Error(text) if text.is_empty() => "an error".into(),
-        Comparison::Error(text) => format!("the error \"{text}\""),
-        Comparison::Status(code) => format!("status {code}"),
-        Comparison::NoAnswer => "no answer".into(),
-    };
-    match &check.part {
-        Part::Field(name) if !is_reading => format!("{wanted} in the field {name}"),
-        _ => wanted,
-    }
-}
-
-/// The failure with the line to edit, and with the change where that follows from the check.
-fn violation(check: &Check, origin: &Origin, text: &str) -> Failure {
-    let (failure, title) = (Failure::violated(text), &origin.title);
-    let exact = if let Comparison::Is(value) | Comparison::HasAt(value, _) = &check.comparison { Some(value) } else { None };
-    let (place, change) = match (&origin.kind, check.looks_at(), &check.comparison) {
-        (Kind::Missing, ..) => return failure.standing_at(origin.place.clone()).fixed_by(format!("Add the {title}.")),
-        (Kind::Other | Kind::Number, ..) => return failure.standing_at(origin.place.clone()),
-        (Kind::Setting(name), ..) => {
-            let change = exact.map_or_else(|| format!("Set `{name}` to {}.", expected(check)), |value| format!("Set `{name} {value}`."));
-            (origin.place.clone(), change)
-        }
-        (Kind::Command(words), ..) => {
-            let change = format!("Change the setting, ACL rule or application behind `{}`, or correct the document.", words.join(" "));
-            return failure.standing_at(origin.place.clone()).unsafely_fixed_by(change);
-        }
-        (Kind::Document(object), Part::Field(name), comparison) => {
-            let change = match (comparison, exact) {
-                (Comparison::Absent, _) => format!("Remove `{name}` from {title}."),
-                (Comparison::Present, _) => format!("Add `{name}` to {title}."),
-                (_, Some(value)) => format!("Set `{name}` of {title} to `{}`.", value.text),
-                _ => format!("Set `{name}` of {title} to {}.", expected(check)),
-            };
-            (Some(object.place_of(&if name.starts_with('/') { name } else { format!("/{name}") })), change)
-        }
-        (Kind::Document(_), _, Comparison::Absent) => (origin.place.clone(), format!("Remove {title}.")),
-        (Kind::Document(_), ..) => {
-            return failure.standing_at(origin.place.clone()).fixed_by(format!("Change {title}, or correct the document."));
+/// Whether the part of the answer fits a comparison that is no denial, and the value that shows why the check may fail.
+fn has_value(comparison: &Comparison, is_denied: bool, part: &Part, answer: &Answer) -> (Truth, Option<Seen>) {
+    let is_of_content = !matches!(part, Part::Header(_) | Part::Duration);
+    let (truth, seen) = match select(answer, part, comparison) {
+        // A mistyped name must not pass.
+        Err(Truth::No) if *comparison != Comparison::Present => (Truth::vacuous("correct the name, or write: is absent"), None),
+        Err(presence) => (presence, None),
+        Ok(all) => {
+            let truths: Vec<Truth> = all.iter().map(|seen| compare(comparison, seen, answer)).collect();
+            let decisive = truths.iter().position(|truth| *truth != Truth::from(!is_denied)).unwrap_or(0);
+            (Truth::of_each(truths), all.into_iter().nth(decisive))
         }
     };
-    failure.pointing_to(place).unsafely_fixed_by(change)
+    // What was found in a part of the answer is in the whole of it.
+    let is_found = truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
+    let has_field = matches!(part, Part::Field(_)) && seen.is_some();
+    let has_no_value = answer.status.is_silence() || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
+    let truth = match &answer.gap {
+        _ if !is_of_content || has_field => truth,
+        Some(gap) if !is_found => Truth::unknown(gap),
+        _ if has_no_value && *comparison == Comparison::Present => Truth::vacuous("an error has no value; write: is an error"),
+        _ if answer.status.is_silence() && truth == Truth::No => Truth::vacuous("there is no answer to search; write: does not arrive"),
+        _ => truth,
+    };
+    (truth, seen)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        scenario::steps::words::Command,
+        survival::traffic::{Tree, Value},
+    };
     use rstest::rstest;
-    use serde_json::json;
+    use serde_json::{Value as Json, json};
 
     fn origin(kind: Kind) -> Origin {
         Origin { title: "it".into(), place: None, kind }
     }
 
-    fn reply(command: &str, value: Json) -> Vec<Answer> {
-        vec![origin(Kind::Command(command.split(' ').map(Into::into).collect())).value(value)]
+    fn tree(json: &Json) -> Tree {
+        match json {
+            Json::Array(items) => Tree::List(items.iter().map(tree).collect()),
+            Json::String(text) => Tree::Leaf(Value::Status(text.clone())),
+            other => Tree::Leaf(other.as_i64().map_or(Value::Nil, Value::Int)),
+        }
+    }
+
+    fn reply(command: &str, value: impl Into<Json>) -> Vec<Answer> {
+        let command: Command = command.parse().expect("a command");
+        vec![origin(Kind::Command(command.clone())).reply(&command, &tree(&value.into()))]
     }
 
     fn setting(name: &str, value: &str) -> Vec<Answer> {
-        vec![origin(Kind::Setting(name.into())).value(value.into())]
+        vec![origin(Kind::Setting(name.into())).setting(Some(value))]
     }
 
     /// Two pages, a refusal with a header, and silence.
@@ -345,7 +248,7 @@ mod tests {
     #[case(reply("TTL a", json!(1200)), "the answer is at most 2 minutes", "1200; expected at most 2 minutes")]
     #[case(reply("TTL a", json!(-1)), "the answer is at most 2 minutes", "(the key never expires)")]
     #[case(reply("TTL a", json!(-1)), "the answer is -1", "")]
-    #[case(reply("GET a", json!(null)), "the answer is absent; the answer is not \"b\"", "")]
+    #[case(reply("GET a", json!(null)), "the answer is absent; the answer is not \"b\"", "nothing was searched")]
     #[case(reply("GET a", json!(null)), "the answer is at most 3", "(nil)")]
     #[case(reply("GET a", json!(null)), "the answer matches \"*\"", "(nil)")]
     #[case(reply("GET a", json!("{\"n\": 2}")), "the field \"/n\" of the answer is 2", "")]

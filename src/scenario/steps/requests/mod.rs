@@ -2,12 +2,23 @@
 
 mod addressee;
 mod answer;
+mod body;
 mod check;
+mod compare;
 mod field;
 mod judge;
+mod lines;
+mod message;
+mod object;
+mod part;
 mod readings;
+mod redis;
+mod search;
 mod send;
+mod truth;
+mod typed;
 
+use self::redis::RedisRequest;
 use crate::{
     manifest::{ObjectKey, Place},
     plan::spec::declare,
@@ -16,10 +27,9 @@ use crate::{
         steps::{
             Failure, Step, World,
             application::workloads,
-            data::Data,
+            client_pods::client_in,
             own::RustStep,
             stage::{
-                admission::admit_clients,
                 jobs, names,
                 services::{services, targets},
             },
@@ -28,11 +38,11 @@ use crate::{
     },
     survival::traffic::{Client, HttpRequest, McpEndpoint},
 };
-use answer::{Answer, Kind, Origin, Status};
+use answer::{Answer, Kind, Origin};
 use cucumber::{gherkin, given, when};
 use send::{Action, Call, Leg, Request};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// How long a request waits for a connection that is not expected to open: a Service learns of a ready pod with a delay.
 const ENDPOINT_DELAY: Duration = Duration::from_secs(3);
@@ -42,8 +52,6 @@ const RECORDED: usize = 50;
 /// What these steps share within a scenario.
 #[derive(Default)]
 struct Requests {
-    /// The client pod of each namespace.
-    clients: BTreeMap<String, Arc<Client>>,
     last: Option<Exchange>,
 }
 
@@ -63,12 +71,20 @@ declare!(a_command_is_sent: SendsRedisCommand);
 #[given(expr = "{string} is sent to {addressee}{login}{repetition}")]
 #[when(expr = "{string} is sent to {addressee}{login}{repetition}")]
 async fn a_command_is_sent(world: &mut World, command: String, to: Addressee, login: Login, repetition: Repetition) -> Step {
-    exchange(world, Action::redis(&unescaped(&command), to, login)?, repetition).await
+    let check = next_check(world);
+    let request = RedisRequest::new(&unescaped(&command), to, login, check.as_ref())?;
+    if check.is_none() {
+        request.require_lasting_effect()?;
+    }
+    exchange(world, Action::Redis(request), repetition).await
 }
 
 /// The answers of the master to one command.
 pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Answer>> {
-    let request = Request { action: Action::redis(command, Addressee::Master, Login::Usual)?, repetition: Repetition::Times(1) };
+    let request = Request {
+        action: Action::Redis(RedisRequest::new(command, Addressee::Master, Login::Usual, None)?),
+        repetition: Repetition::Times(1),
+    };
     let patience = world.stage.default_timeout();
     Box::pin(request.send(world, patience)).await
 }
@@ -130,7 +146,7 @@ declare!(a_command_is_run_here: MayAddPods, RunsLocalCommand);
 async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command: String, repetition: Repetition) -> Step {
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
     let script = unescaped(&command);
-    let origin = Origin { title: format!("`{script}`"), place: None, kind: Kind::Other };
+    let origin = Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
     let call = Call::Local(Box::new(Box::pin(world.local_command(&script)).await?));
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
@@ -151,7 +167,7 @@ async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -
 async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> Step {
     let next = world.stage.case.scenario.steps.get(world.step + 1);
     let was_sent_alone = next.is_some_and(|step| RustStep::of(step).is_some());
-    let next = next.and_then(|step| Check::of_step(&step.value)).filter(|check| matches!(check.subject, Subject::Answers(_)));
+    let next = next_check(world);
     let patience = patience(world, next.as_ref());
     let request = Request { action, repetition };
     // If this one fails, the team's code must not get the answers to an earlier one.
@@ -162,11 +178,17 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
     if next.is_none() {
         exchange.require_answers()?;
         if let Some(failed) = exchange.answers.iter().find(|answer| !answer.status.is_success()) {
-            return Err(judge::unexpected_error(failed, world.evidence().redactor()));
+            return Err(message::unexpected_error(failed, world.evidence().redactor()));
         }
     }
     world.state.get_mut::<Requests>().last = Some(exchange);
     Ok(())
+}
+
+/// The next step, if it checks answers.
+fn next_check(world: &World) -> Option<Check> {
+    let next = world.stage.case.scenario.steps.get(world.step + 1)?;
+    Check::of_step(&next.value).filter(|check| matches!(check.subject, Subject::Answers(_)))
 }
 
 /// How long a request waits for a connection. A check with a time must not have an outage hidden from it.
@@ -221,34 +243,22 @@ fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
     .collect()
 }
 
-impl World {
-    /// A client pod in this namespace, which policies let through. Its agent is not the one that polls Redis.
-    pub(super) async fn client_in(&mut self, namespace: &str) -> Step<Arc<Client>> {
-        let target = self.stage.target().await?;
-        admit_clients(target.as_ref(), namespace).await?;
-        let client = Data::client_or_new(self.state.get_mut::<Requests>().clients.remove(namespace), target, namespace).await?;
-        self.state.get_mut::<Requests>().clients.insert(namespace.to_owned(), Arc::clone(&client));
-        Ok(client)
-    }
-
-    /// The answers to the last request, for the team's own code.
-    pub(super) fn last_answers(&self) -> Step<Vec<Answered>> {
-        let last = self.state.get::<Requests>().last.as_ref().filter(|last| !last.answers.is_empty());
-        let last = last.ok_or_else(|| Failure::broken("there is no answer: send a request first"))?;
-        let redactor = self.evidence().redactor();
-        let answered = |answer: &Answer| Answered {
+/// The answers to the last request, for the team's own code.
+pub(super) fn last_answers(world: &World) -> Step<Vec<Answered>> {
+    let last = world.state.get::<Requests>().last.as_ref().filter(|last| !last.answers.is_empty());
+    let last = last.ok_or_else(|| Failure::broken("there is no answer: send a request first"))?;
+    let redactor = world.evidence().redactor();
+    let mut all = Vec::new();
+    for answer in &last.answers {
+        all.push(Answered {
             text: Hidden(answer.text.clone()),
-            json: Hidden(answer.json.clone()),
-            status: match answer.status {
-                Status::Http(status) => Some(status.into()),
-                Status::Exit(code) => Some(code),
-                Status::Result | Status::Error | Status::NoAnswer | Status::NotSent => None,
-            },
+            json: Hidden(answer.reply.as_ref().map(|(_, json)| json.clone())),
+            status: answer.status.code(),
             is_success: answer.status.is_success(),
             shown: redactor.text(&answer.describe(redactor)),
-        };
-        Ok(last.answers.iter().map(answered).collect())
+        });
     }
+    Ok(all)
 }
 
 /// The way to a path of a Service.
@@ -281,7 +291,7 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
     for workload in &behind {
         workloads::start(world, workload).await?;
     }
-    let client = world.client_in(&key.namespace).await?;
+    let client = client_in(world, &key.namespace).await?;
     let (workloads, place) = (behind.iter().map(|workload| workload.object.key()).collect(), first.object.place.clone());
     Ok(Behind { client, url: format!("http://{}:{port}{path}", key.name), workloads, place })
 }

@@ -11,64 +11,41 @@ pub(in crate::scenario::steps) enum Units {
     Kubernetes,
 }
 
-/// How to read the numbers of one source.
+/// What a number without a suffix counts.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(in crate::scenario::steps) struct Scale {
-    units: Units,
-    /// What a time without a unit counts, in seconds.
-    tick: f64,
-    /// Whether its name says that it is a time, so that `5m` are minutes.
-    is_time: bool,
-    /// Numbers that are no amount, with what they mean.
-    special: &'static [(&'static str, &'static str)],
+pub(in crate::scenario::steps) enum Unit {
+    Unknown,
+    /// So many seconds.
+    Time(f64),
+    /// So many bytes.
+    Size(f64),
+    Percent,
 }
 
-pub(in crate::scenario::steps) const NO_SUCH_KEY: &str = "there is no such key";
+/// A number in seconds, bytes or percent, or a plain one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Quantity {
+    Plain(f64),
+    Time(f64),
+    Size(f64),
+    Percent(f64),
+}
 
-const IN_MILLISECONDS: [&str; 8] = [
-    "pttl",
-    "pexpiretime",
-    "cluster-node-timeout",
-    "failover-timeout",
-    "busy-reply-threshold",
-    "lua-time-limit",
-    "latency-monitor-threshold",
-    "last-ok-ping-reply",
-];
-
-impl Scale {
-    /// For the answer to a command, or a setting or field, of this name.
-    pub(in crate::scenario::steps) fn of(name: &str, units: Units) -> Self {
-        let name = name.to_lowercase();
-        let has = |word: &str| name.split(['-', '_', '/', '.']).any(|part| part == word);
-        let tick = if has("usec") || name == "slowlog-log-slower-than" {
-            1e-6
-        } else if has("ms") || has("milliseconds") || IN_MILLISECONDS.contains(&name.as_str()) {
-            1e-3
-        } else {
-            1.0
-        };
-        let special: &[_] = match name.as_str() {
-            "ttl" | "pttl" | "expiretime" | "pexpiretime" => &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)],
-            "maxmemory" | "timeout" | "redis_memory_max_bytes" => &[("0", "there is no limit")],
-            "maxmemory_human" => &[("0B", "there is no limit")],
-            "slowlog-log-slower-than" => &[("-1", "it is off")],
-            "tcp-keepalive" | "min-replicas-max-lag" | "latency-monitor-threshold" => &[("0", "it is off")],
-            "master_last_io_seconds_ago" => &[("-1", "the link is down")],
-            _ => &[],
-        };
-        let words = ["ttl", "time", "seconds", "interval", "period", "delay", "lag", "keepalive"];
-        Self {
-            units,
-            tick,
-            special,
-            is_time: tick < 1.0 || words.iter().any(|word| name.rsplit('/').next().is_some_and(|last| last.contains(word))),
+impl Quantity {
+    /// With `is_time`, `5m` are minutes.
+    fn of(text: &str, units: Units, is_time: bool) -> Option<Self> {
+        let (number, suffix) = split(text)?;
+        if let Some(seconds) = seconds(text) {
+            return Some(Self::Time(seconds));
         }
-    }
-
-    /// What a number such as a `TTL` of -1 means. It lies in no range.
-    pub(in crate::scenario::steps) fn meaning(self, seen: &str) -> Option<&'static str> {
-        self.special.iter().find(|(number, _)| *number == seen).map(|(_, meaning)| *meaning)
+        match (suffix, size(text, units)) {
+            ("%" | "percent", _) => Some(Self::Percent(number)),
+            ("m", _) if is_time => Some(Self::Time(number * 60.0)),
+            // `10k` may count anything.
+            (_, Some(size)) if suffix.contains(['b', 'B', 'i']) || units == Units::Compose && !suffix.is_empty() => Some(Self::Size(size)),
+            (_, Some(size)) => Some(Self::Plain(size)),
+            (_, None) => crate::base::time::duration(text).ok().map(|time| Self::Time(time.as_secs_f64())),
+        }
     }
 }
 
@@ -85,6 +62,7 @@ fn split(text: &str) -> Option<(f64, &str)> {
 pub(super) fn seconds(text: &str) -> Option<f64> {
     let (number, unit) = split(text)?;
     let factor = match unit {
+        "us" => 1e-6,
         "ms" => 0.001,
         "s" | "sec" | "second" | "seconds" => 1.0,
         "min" | "minute" | "minutes" => 60.0,
@@ -159,7 +137,7 @@ impl Value {
             return Err(format!("{low} and {high} are not of one kind; give both a unit"));
         }
         // `500m` to `2` are cores.
-        let is_above = |units| high.compare(&low.text, Scale::of("", units)) == Some(Ordering::Greater);
+        let is_above = |units| high.compare(&low.text, Unit::Size(1.0), units) == Ok(Ordering::Greater);
         if is_above(Units::Redis) && is_above(Units::Kubernetes) {
             return Err(format!("{low} is above {high}; write the lower end first"));
         }
@@ -179,35 +157,47 @@ impl Value {
         split(&self.text).is_some_and(|(_, unit)| !unit.is_empty())
     }
 
-    /// How what was seen stands to this value; `None` if one of them is no number.
-    pub(in crate::scenario::steps) fn compare(&self, seen: &str, scale: Scale) -> Option<Ordering> {
+    /// Whether the text is a number, a size, a time or a version.
+    pub(in crate::scenario::steps) fn is_amount(text: &str) -> bool {
+        Quantity::of(text, Units::Redis, false).is_some() || version(text).is_some()
+    }
+
+    /// How what was seen stands to this value. The error says why the two cannot be compared, and what to write.
+    pub(in crate::scenario::steps) fn compare(&self, seen: &str, unit: Unit, units: Units) -> Result<Ordering, &'static str> {
+        use Quantity::{Percent, Plain, Size, Time};
+        const NO_NUMBER: &str = "it is no number; compare a field of it or its length, or write the text in quotes";
+        if let (Ok(seen), Ok(wanted)) = (seen.parse::<i128>(), self.text.parse::<i128>()) {
+            return Ok(seen.cmp(&wanted));
+        }
         if [seen, &self.text].iter().any(|text| text.matches('.').count() > 1) {
-            let (mut seen, wanted) = (version(seen)?, version(&self.text)?);
+            let (mut seen, wanted) = version(seen).zip(version(&self.text)).ok_or(NO_NUMBER)?;
             seen.resize(wanted.len(), 0);
-            return Some(seen.cmp(&wanted));
+            return Ok(seen.cmp(&wanted));
         }
-        // A share of the pods is no number of pods.
-        if scale.units == Units::Kubernetes && seen.ends_with('%') != self.text.ends_with(['%', 't']) {
-            return None;
-        }
-        let minutes = || split(&self.text).filter(|(_, unit)| scale.is_time && *unit == "m").map(|(number, _)| number * 60.0);
-        let (seen, wanted) = match seconds(&self.text).or_else(minutes) {
-            Some(wanted) => {
-                let bare = split(seen).filter(|(_, unit)| unit.is_empty()).map(|(number, _)| number * scale.tick);
-                let composed = || crate::base::time::duration(seen).ok().map(|time| time.as_secs_f64());
-                // A negative time stands for "never" or "off".
-                (bare.or_else(|| seconds(seen)).or_else(composed).filter(|seen| *seen >= 0.0)?, wanted)
+        let is_time = matches!(unit, Unit::Time(_)) || self.is_time() || seconds(seen).is_some();
+        let has_suffix = split(seen).is_some_and(|(_, suffix)| !suffix.is_empty());
+        let both = Quantity::of(seen, units, is_time).zip(Quantity::of(&self.text, units, is_time)).ok_or(NO_NUMBER)?;
+        let (seen, wanted) = match (both, unit) {
+            ((Plain(seen) | Size(seen), Plain(wanted)) | (Size(seen), Size(wanted)) | (Time(seen), Time(wanted)), _) => (seen, wanted),
+            ((Percent(seen), Percent(wanted)), _) | ((Plain(seen), Percent(wanted)), Unit::Percent) => (seen, wanted),
+            ((Time(seen) | Percent(seen), Plain(0.0)), _) => (seen, 0.0),
+            // In Kubernetes, a share of the pods is no number of pods.
+            ((Percent(seen), Plain(wanted)), _) if units != Units::Kubernetes => (seen, wanted),
+            ((Plain(seen), Size(wanted)), _) if has_suffix => (seen, wanted),
+            ((Plain(seen), Time(wanted)), Unit::Time(factor)) | ((Plain(seen), Size(wanted)), Unit::Size(factor)) => {
+                (seen * factor, wanted)
             }
-            None => (size(seen, scale.units)?, size(&self.text, scale.units)?),
+            ((Plain(_), _), Unit::Unknown) => return Err("it has no known unit; write the number without a unit"),
+            _ => return Err("it has another kind of unit; write the number as the answer has it"),
         };
         // Rounded, so that 100m equals 0.1.
-        (seen * 1e9).round().partial_cmp(&(wanted * 1e9).round())
+        (seen * 1e9).round().partial_cmp(&(wanted * 1e9).round()).ok_or(NO_NUMBER)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::Meaning, *};
     use Ordering::{Equal, Greater, Less};
     use proptest::{prelude::*, sample::select};
     use rstest::rstest;
@@ -241,7 +231,8 @@ mod tests {
         #[case] wanted: &str,
         #[case] expected: Option<Ordering>,
     ) {
-        assert_eq!(wanted.parse::<Value>().expect("a number").compare(seen, Scale::of(name, units)), expected);
+        let unit = Meaning::of_command(&name.to_uppercase()).unwrap_or_else(|| Meaning::of_setting(name)).unit;
+        assert_eq!(wanted.parse::<Value>().expect("a number").compare(seen, unit, units).ok(), expected);
     }
 
     proptest! {
@@ -251,12 +242,12 @@ mod tests {
         fn sizes_are_those_of_redis(number in 0..100_000u64, unit in select(&["", "k", "kb", "M", "mb", "g", "GB"][..]), more in 0..2u64) {
             let wanted: Value = format!("{number}{unit}").parse().expect("a size");
             let bytes = crate::manifest::roles::bytes(&wanted.text).expect("a size") + more;
-            prop_assert_eq!(wanted.compare(&bytes.to_string(), Scale::of("", Units::Redis)), Some(more.cmp(&0)));
+            prop_assert_eq!(wanted.compare(&bytes.to_string(), Unit::Size(1.0), Units::Redis), Ok(more.cmp(&0)));
         }
 
         #[test]
         fn no_text_makes_the_comparison_panic(seen in ".{0,12}", wanted in "[-0-9.a-zé %]{0,8}") {
-            let order = Value::text(wanted).compare(&seen, Scale::of("", Units::Redis));
+            let order = Value::text(wanted).compare(&seen, Unit::Unknown, Units::Redis).ok();
             prop_assert!(order.is_none() || seen.contains(|letter: char| letter.is_ascii_digit()));
         }
     }

@@ -1,17 +1,22 @@
 //! The typed parameters of steps. They are plain data, and run nothing.
 
 mod amount;
+mod command;
+mod command_line;
 mod grammar;
+mod meaning;
 
 use crate::{
     manifest::applications,
     survival::{run, run::FaultKind, traffic::Kind},
 };
-pub(super) use amount::{NO_SUCH_KEY, Scale, Units, Value};
+pub(super) use amount::{Unit, Units, Value};
+pub(super) use command::{Command, Layout, Scope};
 use cucumber::Parameter;
 use grammar::Grammar;
 pub(crate) use grammar::Type;
 pub(super) use grammar::unescaped;
+pub(super) use meaning::{Meaning, NO_SUCH_KEY, Nothing};
 use std::{str::FromStr, time};
 
 macro_rules! quoted {
@@ -283,7 +288,7 @@ forms!(Comparison = "comparison", next {
     "is {value}" => Self::Is(next.parse()?),
     "is not {value}" => Self::IsNot(next.parse()?),
     "contains {string}" => Self::Contains(searched(next.string())?),
-    "does not contain {string}" => Self::Lacks(next.string()),
+    "does not contain {string}" => Self::Lacks(searched(next.string())?),
     "matches {string}" => Self::Matches(next.string()),
     "is at least {value}" => Self::Range(Some(next.parse::<Value>()?.bound()?), None),
     "is at most {value}" => Self::Range(None, Some(next.parse::<Value>()?.bound()?)),
@@ -299,13 +304,27 @@ forms!(Comparison = "comparison", next {
 });
 
 impl Comparison {
+    /// The comparison that it denies.
+    pub(super) fn denied(&self) -> Option<Self> {
+        match self {
+            Self::IsNot(value) => Some(Self::Is(value.clone())),
+            Self::Lacks(text) => Some(Self::Contains(text.clone())),
+            Self::Absent => Some(Self::Present),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_about_status(&self) -> bool {
         matches!(self, Self::Success | Self::Error(_) | Self::Status(_) | Self::NoAnswer)
     }
 }
 
 fn searched(text: String) -> Result<String, String> {
-    if text.is_empty() { Err("every text contains \"\", so this check cannot fail; name the text to look for".into()) } else { Ok(text) }
+    if text.is_empty() {
+        Err("every text contains \"\", so this check cannot fail or cannot pass; name the text to look for".into())
+    } else {
+        Ok(text)
+    }
 }
 
 fn pointer(text: String) -> Result<String, String> {
@@ -363,6 +382,10 @@ impl Check {
                 return Ok(());
             }
             (Part::Duration, _) => "a duration needs a limit with a unit, such as: is at most 100 ms",
+            (_, Comparison::Is(_) | Comparison::IsNot(_) | Comparison::Range(..)) => return Ok(()),
+            _ if self.part == Part::Length || self.subject == Subject::Answers(Which::Number) => {
+                "this is a number; write such as: is at least 1"
+            }
             _ => return Ok(()),
         };
         Err(problem.into())

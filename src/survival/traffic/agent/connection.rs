@@ -199,8 +199,13 @@ impl Connection {
 
     /// Reads one reply.
     pub(super) async fn reply(&mut self, deadline: Instant) -> Result<Value, Lost> {
+        self.read(resp::parse, deadline).await
+    }
+
+    /// Reads one reply with this parser.
+    pub(super) async fn read<T>(&mut self, parse: fn(&[u8]) -> resp::Parsed<T>, deadline: Instant) -> Result<T, Lost> {
         loop {
-            match resp::parse(&self.received) {
+            match parse(&self.received) {
                 Ok(Some((value, taken))) => {
                     self.received.drain(..taken);
                     return Ok(value);

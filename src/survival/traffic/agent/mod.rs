@@ -2,6 +2,7 @@
 //!
 //! It knows nothing of the rest of the crate but how to wait, so that it can be built as a small static program of its own.
 
+mod ask;
 mod connection;
 mod discovery;
 pub(crate) mod fill;
@@ -19,11 +20,11 @@ pub(crate) mod value;
 pub(crate) mod wire;
 mod writer;
 
+use ask::Sessions;
 use connection::Lost;
 pub(super) use connection::connect_failed;
 pub(crate) use connection::{is_unresolved, was_not_sent};
 use discovery::connect;
-use futures::future::join_all;
 pub use observe::NOBODYS;
 use output::{OutputClosed, Sink};
 use relay::Relays;
@@ -93,6 +94,7 @@ fn requests() -> mpsc::Receiver<Result<Request, String>> {
 async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Sink) {
     let clock = Clock::start();
     let (mut tasks, relays) = (JoinSet::new(), Relays::default());
+    let sessions = Sessions::default();
     let mut stops: HashMap<u64, watch::Sender<bool>> = HashMap::new();
     let hello = What::Hello { protocol: PROTOCOL, wall_unix_ns: clock.wall_unix_ns };
     if output.say(hello).await.is_err() {
@@ -122,9 +124,10 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
                     stops.insert(id, stop);
                 }
                 let (sink, relays) = (output.of(id), relays.clone());
+                let sessions = sessions.clone();
                 tasks.spawn(async move {
                     // The only error is that nobody listens any more; then the whole agent ends.
-                    let _ = answer(Request { id, op }, &sink, clock, stopped, &relays).await;
+                    let _ = answer(Request { id, op }, &sink, clock, stopped, &relays, &sessions).await;
                 });
             }
         }
@@ -132,16 +135,23 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
     tasks.shutdown().await;
 }
 
-async fn answer(request: Request, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>, relays: &Relays) -> Result<(), OutputClosed> {
+async fn answer(
+    request: Request,
+    sink: &Sink,
+    clock: Clock,
+    stopped: watch::Receiver<bool>,
+    relays: &Relays,
+    sessions: &Sessions,
+) -> Result<(), OutputClosed> {
     match request.op {
         Op::Commands { address, commands, limits } => {
             for reply in replies(&address, &commands, limits).await {
                 sink.say(What::Reply(reply)).await?;
             }
         }
-        Op::AtOnce { address, command, connections, limits } => {
-            for reply in at_once(&address, &command, connections, limits).await {
-                sink.say(What::Reply(reply)).await?;
+        Op::Ask { address, question } => {
+            for outcome in sessions.ask(&address, &question).await {
+                sink.say(What::Outcome { outcome }).await?;
             }
         }
         Op::Pipeline(pipeline) => sink.say(What::Tally(pipeline::run(pipeline).await)).await?,
@@ -196,22 +206,6 @@ async fn replies(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> 
         answers.resize(commands.len(), answer_of(Err(lost)));
     }
     answers.into_iter().map(|answer| Reply { answer, run_id: run_id.clone() }).collect()
-}
-
-/// Opens all connections, sends the command on each, and closes them after the last reply.
-async fn at_once(address: &Address, command: &[Bytes], connections: usize, limits: Limits) -> Vec<Reply> {
-    let args: Vec<&[u8]> = command.iter().map(|arg| arg.0.as_slice()).collect();
-    let mut open = join_all((0..connections).map(|_| connect(address, limits))).await;
-    let mut exchanges = Vec::new();
-    for connection in &mut open {
-        exchanges.push(async {
-            match connection {
-                Ok(connection) => Reply { answer: answer_of(connection.command(&args).await), run_id: connection.run_id.take() },
-                Err(lost) => Reply { answer: answer_of(Err(lost.clone())), run_id: None },
-            }
-        });
-    }
-    join_all(exchanges).await
 }
 
 /// What became of a command, by what came back.

@@ -1,11 +1,13 @@
-//! Reads and writes RESP 2 strictly: what is not exactly a reply is garbage, since it may come from a server that is not Redis.
+//! Reads and writes RESP strictly: what is not exactly a reply is garbage, since it may come from a server that is not Redis.
 //!
 //! The parser of the `redis` crate is too kind for this: it trims numbers, takes any negative length for nil, and allocates what a peer announces.
 
-use super::wire::{Bytes, Value};
+use super::wire::{Bytes, Tree, Value};
 
 /// A reply nests no deeper than this: XPENDING and XRANGE need four.
 const DEEPEST: usize = 8;
+/// The same for the commands of features: `COMMAND DOCS` needs about twelve.
+const DEEPEST_TREE: usize = 24;
 /// Redis' own limit of a string.
 const LONGEST_STRING: usize = 512 * 1024 * 1024;
 /// Longer arrays are never asked for.
@@ -18,7 +20,7 @@ const LONGEST_LINE: usize = 64 * 1024;
 pub(super) struct Garbage(pub(super) String);
 
 /// A reply and how many bytes it took; `None` where it has not come whole.
-pub(super) type Parsed = Result<Option<(Value, usize)>, Garbage>;
+pub(super) type Parsed<T = Value> = Result<Option<(T, usize)>, Garbage>;
 
 /// Encodes a command.
 pub(super) fn encode<A: AsRef<[u8]>>(args: &[A], into: &mut Vec<u8>) {
@@ -34,6 +36,55 @@ pub(super) fn encode<A: AsRef<[u8]>>(args: &[A], into: &mut Vec<u8>) {
 /// Parses the first reply in `bytes`.
 pub(super) fn parse(bytes: &[u8]) -> Parsed {
     value(bytes, 0)
+}
+
+/// Parses the first reply in RESP 3 or RESP 2.
+pub(super) fn parse_tree(bytes: &[u8]) -> Parsed<Tree> {
+    tree(bytes, 0)
+}
+
+fn tree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
+    let Some(kind @ (b'*' | b'>' | b'~' | b'%')) = bytes.first() else {
+        return Ok(leaf(bytes)?.map(|(value, taken)| (Tree::Leaf(value), taken)));
+    };
+    let Some((line, mut at)) = line(bytes)? else { return Ok(None) };
+    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else { return Ok(Some((Tree::Leaf(Value::Nil), at))) };
+    if depth == DEEPEST_TREE {
+        return Err(garbage(bytes));
+    }
+    let count = if *kind == b'%' { length * 2 } else { length };
+    let mut items = Vec::new();
+    for _ in 0..count {
+        let Some((item, taken)) = tree(&bytes[at..], depth + 1)? else { return Ok(None) };
+        items.push(item);
+        at += taken;
+    }
+    let tree = match kind {
+        b'%' => Tree::Map(items),
+        b'~' => Tree::Set(items),
+        _ => Tree::List(items),
+    };
+    Ok(Some((tree, at)))
+}
+
+/// A scalar of RESP 3 becomes what Redis sends for it in RESP 2.
+fn leaf(bytes: &[u8]) -> Parsed {
+    let Some(kind @ (b'_' | b'#' | b',' | b'(' | b'=')) = bytes.first() else { return parse(bytes) };
+    let Some((line, after)) = line(bytes)? else { return Ok(None) };
+    match (kind, line) {
+        (b'_', b"") => Ok(Some((Value::Nil, after))),
+        (b'#', b"t" | b"f") => Ok(Some((Value::Int((line == b"t").into()), after))),
+        (b',' | b'(', _) => Ok(Some((Value::Bytes(Bytes(line.to_vec())), after))),
+        (b'=', _) => match string(bytes, line, after)? {
+            // A verbatim string begins with its format, such as `txt:`.
+            Some((Value::Bytes(Bytes(text)), taken)) if text.get(3) == Some(&b':') => {
+                Ok(Some((Value::Bytes(Bytes(text[4..].to_vec())), taken)))
+            }
+            Some(_) => Err(garbage(bytes)),
+            None => Ok(None),
+        },
+        _ => Err(garbage(bytes)),
+    }
 }
 
 fn value(bytes: &[u8], depth: usize) -> Parsed {
@@ -162,6 +213,31 @@ mod tests {
     #[case::resp3("_\r\n")]
     fn anything_else_is_garbage(#[case] wire: &str) {
         assert!(parse(wire.as_bytes()).is_err());
+    }
+
+    const SCALARS: [(&str, &str); 5] = [
+        ("_\r\n", "$-1\r\n"),
+        ("#t\r\n", ":1\r\n"),
+        (",1.5\r\n", "$3\r\n1.5\r\n"),
+        ("=5\r\ntxt:a\r\n", "$1\r\na\r\n"),
+        ("~1\r\n+OK\r\n", "*1\r\n+OK\r\n"),
+    ];
+
+    proptest::proptest! {
+        #![proptest_config(crate::seeded(64))]
+
+        #[test]
+        fn a_map_of_resp_3_is_the_flat_list_of_resp_2(values in proptest::collection::vec(proptest::sample::select(&SCALARS[..]), 0..5)) {
+            let mut typed = format!("%{}\r\n", values.len());
+            let mut flat = format!("*{}\r\n", values.len() * 2);
+            for (in_three, in_two) in values {
+                typed.extend(["+name\r\n", in_three]);
+                flat.extend(["+name\r\n", in_two]);
+            }
+            let (tree, taken) = parse_tree(typed.as_bytes()).unwrap().unwrap();
+            assert_eq!((tree.flat(), taken), (parse(flat.as_bytes()).unwrap().unwrap().0, typed.len()));
+            assert!((0..taken).all(|end| parse_tree(&typed.as_bytes()[..end]) == Ok(None)));
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use crate::manifest::ObjectKey;
 pub(super) use crate::manifest::{
     json::{condition, controller, has, holds, labels, list, map, number, text},
-    setters::{complete, default, entry, map_mut, set},
+    setters::{default, entry, map_mut, set},
 };
 use serde_json::{Value, json};
 

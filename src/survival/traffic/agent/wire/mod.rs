@@ -2,16 +2,18 @@
 //!
 //! Each request has an id. Every record that answers it bears that id, and the last one is `done`: a stream that ends without it was cut.
 
+mod question;
 mod reply;
 mod write;
 
+pub(crate) use question::{Outcome, Question, Session, Tree};
 pub use reply::{Answer, Bytes, Content, Value};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The version of these messages; agent and driver must agree.
-pub(crate) const PROTOCOL: u32 = 6;
+pub(crate) const PROTOCOL: u32 = 7;
 
 /// One line to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,8 +29,8 @@ pub(crate) struct Request {
 pub(crate) enum Op {
     /// Commands pipelined on a new connection: a `reply` for each, `done`.
     Commands { address: Address, commands: Vec<Vec<Bytes>>, limits: Limits },
-    /// One command on each of several connections that are open at the same time: a `reply` for each, `done`.
-    AtOnce { address: Address, command: Vec<Bytes>, connections: usize, limits: Limits },
+    /// One command of a feature: an `outcome` for each connection, `done`.
+    Ask { address: Address, question: Question },
     /// The same command over a range of numbers: `tally`, `done`.
     Pipeline(Pipeline),
     /// Writes or counts batches of keys: `tally`, `done`.
@@ -68,6 +70,8 @@ pub(crate) enum What {
     Hello { protocol: u32, wall_unix_ns: u64 },
     /// What became of a command.
     Reply(Reply),
+    /// What became of a question on one connection.
+    Outcome { outcome: Outcome },
     /// What became of a range of commands.
     Tally(Tally),
     /// A writer has a new connection, which has shaken hands.

@@ -1,0 +1,192 @@
+//! What each comparison means for each type of value. A pair without a meaning is unknown, and names the wording that works.
+
+use super::{
+    answer::{Answer, Kind},
+    part::{NOTHING_SEARCHED, Seen},
+    search,
+    truth::Truth,
+    typed::{Shape, Typed},
+};
+use crate::scenario::steps::words::{Comparison, Nothing, Unit, Value};
+use serde_json::Value as Json;
+use std::{cmp::Ordering, collections::BTreeSet};
+
+/// The comparison is no denial, and not about the status.
+pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
+    let kind = &answer.origin.kind;
+    match comparison {
+        Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => is(wanted, seen, kind),
+        Comparison::Present => is_present(&seen.value, seen, kind),
+        Comparison::Range(low, high) => is_within(low.as_ref(), high.as_ref(), &seen.value, seen),
+        _ if is_nothing(&seen.value) => in_nothing(seen),
+        Comparison::Contains(text) => search::contains(text, seen, answer),
+        Comparison::Matches(pattern) => search::matches(pattern, seen, answer),
+        _ => Truth::unknown("this comparison is not about a value"),
+    }
+}
+
+/// Nil, or a list of them.
+fn is_nothing(value: &Typed) -> bool {
+    matches!(value.shape, Shape::Nothing) || value.items().is_some_and(|items| !items.is_empty() && items.iter().all(is_nothing))
+}
+
+fn in_nothing(seen: &Seen) -> Truth {
+    if seen.meaning.nothing == Nothing::Declined { Truth::No } else { Truth::vacuous(NOTHING_SEARCHED) }
+}
+
+fn is(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
+    let Seen { value, meaning, .. } = seen;
+    if value.text == wanted.text || value.alias.as_ref() == Some(&wanted.text) || is_same_json(wanted, seen) {
+        return Truth::Yes;
+    }
+    // A setting may be written with its name in front.
+    if let Some(rest) = wanted.text.strip_prefix(&format!("{} ", seen.name)).filter(|_| value.alias.is_some()) {
+        return is(&Value { text: rest.into(), is_number: false }, seen, kind);
+    }
+    match &value.shape {
+        Shape::Nothing if ["", "nil", "null"].contains(&wanted.text.as_str()) => Truth::unknown("nil is no text; write: is absent"),
+        Shape::Nothing => in_nothing(seen),
+        _ if is_nothing(value) || matches!(meaning.nothing, Nothing::NoKey(text) if text == value.text) => in_nothing(seen),
+        Shape::List(items) | Shape::Set(items) if items.len() == 1 && !items[0].has_parts() => {
+            is(wanted, &Seen { value: items[0].clone(), name: seen.name.clone(), ..*seen }, kind)
+        }
+        Shape::List(_) | Shape::Set(_) | Shape::Map(_) => is_same_collection(wanted, value),
+        Shape::Flag if wanted.text.parse::<bool>().is_ok() => Truth::No,
+        Shape::Flag => Truth::unknown("it is a flag; write \"true\" or \"false\""),
+        _ if meaning.is_choice(&value.text) && meaning.is_choice(&wanted.text) => value.text.eq_ignore_ascii_case(&wanted.text).into(),
+        _ if meaning.is_choice(&value.text) => {
+            Truth::unknown(format!("it is never {wanted}; write one of: {}", meaning.choices.replace(' ', ", ")))
+        }
+        Shape::Number | Shape::Text => is_same_scalar(wanted, seen, kind),
+    }
+}
+
+fn is_same_json(wanted: &Value, seen: &Seen) -> bool {
+    let Ok(json) = serde_json::from_str::<Json>(&wanted.text) else { return false };
+    match seen.value.opened() {
+        Some(inner) => inner.equals(&json),
+        None => (seen.value.has_parts() || !seen.is_whole) && seen.value.equals(&json),
+    }
+}
+
+fn is_same_collection(wanted: &Value, value: &Typed) -> Truth {
+    const REMEDY: &str = "write: contains, or compare a field of it or its length";
+    let words: Vec<&str> = wanted.text.split(' ').collect();
+    let is_json = wanted.text.starts_with(['[', '{']);
+    match &value.shape {
+        Shape::Set(items) if sorted(items.iter().map(|item| item.text.clone())) == sorted(words.iter().map(|word| (*word).into())) => {
+            Truth::Yes
+        }
+        Shape::Map(fields)
+            if sorted(fields.iter().map(|(name, value)| format!("{name} {}", value.text)))
+                == sorted(words.chunks(2).map(|pair| pair.join(" "))) =>
+        {
+            Truth::Yes
+        }
+        _ if is_json || wanted.text.is_empty() => Truth::No,
+        Shape::Map(_) if words.len() == 1 => Truth::unknown(format!("it is a map, not one value; {REMEDY}")),
+        _ if wanted.is_number => Truth::unknown(format!("it is a list, not a number; {REMEDY}")),
+        Shape::List(items) if items.iter().map(|item| item.text.as_str()).eq(words.iter().copied()) => Truth::Yes,
+        _ if value.text.is_empty() => Truth::vacuous(NOTHING_SEARCHED),
+        _ if words.len() == 1 || value.has(&|item| item.text == wanted.text) => {
+            Truth::vacuous(format!("it is a list, not one value; {REMEDY}"))
+        }
+        _ => Truth::No,
+    }
+}
+
+fn sorted(texts: impl Iterator<Item = String>) -> Vec<String> {
+    let mut texts: Vec<String> = texts.collect();
+    texts.sort();
+    texts
+}
+
+fn is_same_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
+    let text = &seen.value.text;
+    let is_number = matches!(seen.value.shape, Shape::Number);
+    let has_units = seen.meaning.unit != Unit::Unknown || kind.document().is_some();
+    // In quotes, "48mb" is a size only where sizes are expected, and "7.1" is not "7.10".
+    let is_quantity = has_units && (wanted.has_unit() || text.ends_with(['i', 'm']));
+    let are_amounts = Value::is_amount(text) && Value::is_amount(&wanted.text);
+    if are_amounts && (wanted.is_number || is_number || is_quantity) {
+        return wanted.compare(text, seen.meaning.unit, seen.units).map_or_else(Truth::unknown, |order| order.is_eq().into());
+    }
+    let is_of_redis = matches!(kind, Kind::Setting(_) | Kind::Command(_) | Kind::Number) && !kind.is("EVAL EVALSHA FCALL GET");
+    match wanted.text.as_str() {
+        _ if seen.name == "notify-keyspace-events" => (events(text) == events(&wanted.text)).into(),
+        _ if is_number && is_of_redis => Truth::unknown("it is a number; write a number"),
+        "" => Truth::No,
+        _ if seen.is_whole && kind.is("INFO CLUSTER|INFO") => Truth::unknown("it has many fields; write: the field \"…\" of the answer"),
+        _ if text.trim().contains('\n') => Truth::vacuous("it has several lines; write: does not contain"),
+        _ if text.is_empty() && seen.is_whole && matches!(kind, Kind::Script(_) | Kind::Other | Kind::Log) => {
+            Truth::vacuous(NOTHING_SEARCHED)
+        }
+        _ if wanted.is_number => Truth::vacuous("it is no number; write the text in quotes"),
+        other if text.trim().eq_ignore_ascii_case(other.trim()) => {
+            Truth::vacuous("it differs only in capitals or spaces; write it as it is")
+        }
+        _ => Truth::No,
+    }
+}
+
+/// The classes of keyspace events, in any order. `A` stands for most of them.
+fn events(text: &str) -> BTreeSet<char> {
+    text.replace('A', "g$lshzxetd").chars().collect()
+}
+
+fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Seen) -> Truth {
+    // A range with a negative end is about the special values themselves.
+    let is_literal = low.iter().chain(&high).any(|end| end.text.starts_with('-'));
+    match &value.shape {
+        Shape::Nothing => Truth::Neither,
+        // The fields of `HTTL` and the values of `MGET`.
+        Shape::List(items) if !items.is_empty() && (items.len() == 1 || seen.meaning.nothing != Nothing::Unknown) && seen.is_whole => {
+            Truth::of_each(items.iter().map(|item| is_within(low, high, item, seen)))
+        }
+        Shape::List(_) | Shape::Set(_) | Shape::Map(_) => Truth::unknown("it is not one number; compare a field of it or its length"),
+        _ if seen.meaning.special(&value.text).is_some() && !is_literal => Truth::Neither,
+        Shape::Flag | Shape::Number | Shape::Text => {
+            let order = |end: Option<&Value>| end.map(|end| end.compare(&value.text, seen.meaning.unit, seen.units)).transpose();
+            match (order(low), order(high)) {
+                (Err(why), _) | (_, Err(why)) => Truth::unknown(why),
+                (Ok(low), Ok(high)) => (low != Some(Ordering::Less) && high != Some(Ordering::Greater)).into(),
+            }
+        }
+    }
+}
+
+fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
+    let is_reply = matches!(kind, Kind::Command(_));
+    let is_output = seen.is_whole && matches!(kind, Kind::Other | Kind::Script(_) | Kind::Log);
+    let text = value.text.as_str();
+    match (&value.shape, seen.meaning.nothing) {
+        (Shape::Nothing, _) => Truth::No,
+        // These have one item for each key, field or member that was asked for.
+        (Shape::List(items), nothing) if is_reply && (seen.is_whole && nothing != Nothing::Unknown) => {
+            Truth::of_each(items.iter().map(|item| is_present(item, seen, kind)))
+        }
+        (Shape::List(items), _) if is_reply && items.iter().any(is_nothing) && !is_nothing(value) => {
+            Truth::unknown("some of its items are nil; compare one, such as: the field \"/0\" of the answer")
+        }
+        (Shape::List(items) | Shape::Set(items), _) if is_reply || is_output => (!items.iter().all(is_nothing)).into(),
+        (Shape::Map(fields), _) if is_reply || is_output => (!fields.is_empty()).into(),
+        (Shape::List(_) | Shape::Set(_) | Shape::Map(_), _) => Truth::Yes,
+        _ if is_output && text.is_empty() => Truth::No,
+        (_, Nothing::NoKey(none) | Nothing::Unset(none)) if text == none => Truth::No,
+        (_, Nothing::NoKey(_)) if seen.meaning.special(text).is_some() => {
+            Truth::unknown("the key exists without an expiry; write: is -1, or send EXISTS")
+        }
+        (_, Nothing::Below(all)) => match text.parse::<usize>() {
+            Ok(0) => Truth::No,
+            Ok(count) if count < all => Truth::Neither,
+            Ok(_) => Truth::Yes,
+            Err(_) => Truth::unknown("it is no count; compare its value"),
+        },
+        (_, Nothing::Never) if text.is_empty() => Truth::No,
+        (_, Nothing::Never) => Truth::unknown("it always has a value; compare that value"),
+        (shape, Nothing::Unknown) if (is_output || matches!(shape, Shape::Number)) && ["0", "-1", "-2", "false"].contains(&text) => {
+            Truth::unknown(format!("{text} may mean that there is nothing; compare the value"))
+        }
+        _ => Truth::Yes,
+    }
+}

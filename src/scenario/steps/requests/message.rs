@@ -1,0 +1,120 @@
+//! Says what a check saw, what it expected, and what to change.
+
+use super::{
+    answer::{Answer, ErrorOrigin, Kind, Origin, Status, shown},
+    part::Seen,
+};
+use crate::{
+    base::redact::Redactor,
+    scenario::steps::{
+        Failure,
+        words::{Check, Comparison, Part, Reading, Subject, Value},
+    },
+};
+
+/// The failure for an answer that had to be a success. Wrong arguments are a mistake of the step.
+pub(super) fn unexpected_error(answer: &Answer, redactor: &Redactor) -> Failure {
+    if answer.status == Status::Error(ErrorOrigin::Syntax) {
+        return Failure::broken(format!("{}; correct the command", answer.describe(redactor)));
+    }
+    Failure::violated(format!("{}; expected a success", answer.describe(redactor))).standing_at(answer.origin.place.clone())
+}
+
+/// What was seen, for a message.
+pub(super) fn said(check: &Check, answer: &Answer, seen: Option<&Seen>, redactor: &Redactor) -> String {
+    let (title, text) = (&answer.origin.title, seen.map(|seen| shown(&seen.value.text, redactor)));
+    let is_of_files = matches!(check.subject, Subject::Reading(Reading::File(_) | Reading::Object(_)));
+    let part = match (&answer.origin.kind, check.looks_at(), &text) {
+        (Kind::Object(object) | Kind::File(Some(object)), _, Some(_)) if object.kind() == "Secret" => {
+            return format!("{title} has another value");
+        }
+        (Kind::Object(_) | Kind::File(Some(_)), Part::Field(name), _) => {
+            return format!("{title} has {} at {name}", text.as_deref().unwrap_or("nothing"));
+        }
+        (Kind::Setting(name), Part::Whole, None) => return format!("Redis knows no setting {name}"),
+        (Kind::Setting(_), Part::Whole, _) => {
+            return format!("{title} is {:?}", redactor.text(&answer.text));
+        }
+        (Kind::Number, ..) => return format!("{title} is {}", answer.text),
+        (Kind::Missing(_), ..) => return format!("there is no {title}"),
+        (_, Part::Whole, _) if is_of_files && check.is_about_existence() => return format!("{title} exists"),
+        // A file may hold secrets that no name gives away.
+        (_, Part::Whole, _) if is_of_files => return format!("{title} does not fit"),
+        (_, Part::Field(name), None) if is_of_files => return format!("{title} has no {name}"),
+        (_, Part::Whole, _) | (_, Part::Field(_) | Part::Length, None) => return answer.describe(redactor),
+        (_, Part::Field(_), _) if check.part == Part::Whole => return answer.describe(redactor),
+        (_, Part::Field(name), _) => name,
+        (_, Part::Header(name), _) => format!("the header {name}"),
+        (_, Part::Duration, _) => "its duration".into(),
+        (_, Part::Length, _) => "its length".into(),
+    };
+    format!("{}, and {part} is {}", answer.head(), text.as_deref().unwrap_or("absent"))
+}
+
+pub(super) fn expected(check: &Check) -> String {
+    let is_reading = matches!(check.subject, Subject::Reading(_));
+    let noun = if is_reading || check.part != Part::Whole { "a text" } else { "an answer" };
+    let wanted = match &check.comparison {
+        Comparison::Is(value) => value.to_string(),
+        Comparison::IsNot(value) => format!("anything but {value}"),
+        Comparison::Contains(text) => format!("{noun} with \"{text}\""),
+        Comparison::Lacks(text) => format!("{noun} without \"{text}\""),
+        Comparison::Matches(pattern) => format!("{noun} that matches \"{pattern}\""),
+        Comparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
+        Comparison::Range(Some(low), None) => format!("at least {low}"),
+        Comparison::Range(None, high) => format!("at most {}", high.as_ref().map(Value::to_string).unwrap_or_default()),
+        Comparison::Present => "it to be present".into(),
+        Comparison::Absent => "it to be absent".into(),
+        Comparison::HasAt(value, _) if is_reading => value.to_string(),
+        Comparison::HasAt(value, pointer) => format!("JSON with {} at {pointer}", value.text),
+        Comparison::Success => "a success".into(),
+        Comparison::Error(text) if text.is_empty() => "an error".into(),
+        Comparison::Error(text) => format!("the error \"{text}\""),
+        Comparison::Status(code) => format!("status {code}"),
+        Comparison::NoAnswer => "no answer".into(),
+    };
+    match &check.part {
+        Part::Field(name) if !is_reading => format!("{wanted} in the field {name}"),
+        _ => wanted,
+    }
+}
+
+/// The failure with the line to edit, and with the change where that follows from the check.
+pub(super) fn violation(check: &Check, origin: &Origin, text: &str) -> Failure {
+    let (failure, title) = (Failure::violated(text), &origin.title);
+    let exact = if let Comparison::Is(value) | Comparison::HasAt(value, _) = &check.comparison { Some(value) } else { None };
+    let (place, change) = match (&origin.kind, check.looks_at(), &check.comparison) {
+        (Kind::Missing(_), ..) => return failure.standing_at(origin.place.clone()).fixed_by(format!("Add the {title}.")),
+        (Kind::Other | Kind::Number | Kind::Script(_) | Kind::Log | Kind::File(None), ..) => {
+            return failure.standing_at(origin.place.clone());
+        }
+        (Kind::Setting(name), ..) => {
+            let change = match (&check.comparison, exact) {
+                (Comparison::Present, _) => format!("Set `{name}`."),
+                (Comparison::Absent, _) => format!("Remove `{name}`."),
+                _ if check.part != Part::Whole => format!("Change `{name}`."),
+                (_, Some(value)) => format!("Set `{name} {value}`."),
+                _ => format!("Set `{name}` to {}.", expected(check)),
+            };
+            (origin.place.clone(), change)
+        }
+        (Kind::Command(command), ..) => {
+            let change = format!("Change the setting, ACL rule or application behind `{command}`, or correct the document.");
+            return failure.standing_at(origin.place.clone()).unsafely_fixed_by(change);
+        }
+        (Kind::Object(object) | Kind::File(Some(object)), Part::Field(name), comparison) => {
+            let change = match (comparison, exact) {
+                (Comparison::Absent, _) => format!("Remove `{name}` from {title}."),
+                (Comparison::Present, _) => format!("Add `{name}` to {title}."),
+                (_, Some(value)) => format!("Set `{name}` of {title} to `{}`.", value.text),
+                _ => format!("Set `{name}` of {title} to {}.", expected(check)),
+            };
+            (Some(object.place_of(&if name.starts_with('/') { name } else { format!("/{name}") })), change)
+        }
+        (Kind::Object(_) | Kind::File(Some(_)), _, Comparison::Absent) => (origin.place.clone(), format!("Remove {title}.")),
+        (Kind::Object(_) | Kind::File(Some(_)), ..) => {
+            return failure.standing_at(origin.place.clone()).fixed_by(format!("Change {title}, or correct the document."));
+        }
+    };
+    failure.pointing_to(place).unsafely_fixed_by(change)
+}

@@ -1,0 +1,204 @@
+//! Takes from an answer the part that a check looks at, with its meaning.
+
+use super::{
+    answer::{Answer, Kind, Status},
+    field::{self, Found},
+    lines, object,
+    truth::Truth,
+    typed::{Shape, Typed},
+};
+use crate::{
+    manifest::{Object, pointer, schema},
+    scenario::steps::words::{Comparison, Layout, Meaning, Part, Unit, Units},
+};
+
+/// The counters of `INFO` whose line is left out while they are 0.
+const COUNTERS: [&str; 6] = [".keys", ".expires", ".calls", ".failed_calls", ".rejected_calls", ".count"];
+pub(super) const NOTHING_SEARCHED: &str = "nothing was searched; correct the key, or write: is absent";
+
+/// One value to compare.
+pub(super) struct Seen {
+    pub(super) value: Typed,
+    pub(super) meaning: Meaning,
+    pub(super) units: Units,
+    /// The name of its field or setting.
+    pub(super) name: String,
+    pub(super) is_whole: bool,
+}
+
+/// The values of the part, each of which must fit. If there is none, the error says whether the part is present.
+pub(super) type Selected = Result<Vec<Seen>, Truth>;
+
+/// The comparison is no denial.
+pub(super) fn select(answer: &Answer, part: &Part, comparison: &Comparison) -> Selected {
+    let kind = &answer.origin.kind;
+    let is_nothing = matches!(answer.value.shape, Shape::Nothing);
+    match (part, kind) {
+        (_, Kind::Missing(doubt)) => Err(doubt.clone().map_or(Truth::No, Truth::Vacuous)),
+        (Part::Duration, _) => {
+            Ok(vec![seen(answer, Typed::text(format!("{:.1} ms", answer.took.as_secs_f64() * 1000.0)), Meaning::UNKNOWN)])
+        }
+        (Part::Header(name), _) => header(answer, name, comparison),
+        _ if is_nothing && kind.setting().is_some() => Err(Truth::vacuous("this Redis has no such setting; correct the name")),
+        (Part::Whole, _) => Ok(vec![whole(answer, comparison)]),
+        _ if is_nothing => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        (Part::Length, _) => length(answer),
+        (Part::Field(name), _) => match kind.document() {
+            Some(document) => in_document(answer, document, name, comparison),
+            None if name.is_empty() || name.starts_with('/') => at_pointer(answer, name),
+            None => named(answer, name, comparison),
+        },
+    }
+}
+
+fn seen(answer: &Answer, value: Typed, meaning: Meaning) -> Seen {
+    Seen { value, meaning, units: answer.origin.kind.units(), name: String::new(), is_whole: false }
+}
+
+fn whole(answer: &Answer, comparison: &Comparison) -> Seen {
+    let kind = &answer.origin.kind;
+    let main = match (kind.command().and_then(|command| command.layout()), comparison) {
+        (Some(Layout::Record(index)), Comparison::Is(wanted)) if wanted.text != answer.text => {
+            answer.value.items().and_then(|items| items.get(index))
+        }
+        _ => None,
+    };
+    Seen { name: kind.setting().unwrap_or_default(), is_whole: true, ..seen(answer, main.unwrap_or(&answer.value).clone(), kind.meaning()) }
+}
+
+fn header(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
+    if !matches!(answer.status, Status::Http(_)) {
+        return Err(Truth::unknown("it has no headers; only an HTTP answer has"));
+    }
+    if name.is_empty() || name.contains([':', ' ', '*']) {
+        return Err(Truth::unknown("no header can have this name; write it like Retry-After"));
+    }
+    let meaning = Meaning::of_field(if name.eq_ignore_ascii_case("age") { "max-age" } else { name });
+    match (answer.header(name), comparison) {
+        (lines, _) if lines.is_empty() => Err(Truth::No),
+        (lines, Comparison::Contains(_)) => Ok(vec![seen(answer, Typed::text(lines.join(", ")), meaning)]),
+        (lines, _) => Ok(lines.into_iter().map(|line| seen(answer, Typed::text(line), meaning)).collect()),
+    }
+}
+
+fn length(answer: &Answer) -> Selected {
+    let (length, unit) = match &answer.value.shape {
+        Shape::List(items) | Shape::Set(items) => (items.len(), Unit::Unknown),
+        Shape::Map(fields) => (fields.len(), Unit::Unknown),
+        Shape::Text if answer.origin.kind.is("CLIENT|LIST CLUSTER|NODES") => (answer.text.lines().count(), Unit::Unknown),
+        Shape::Text => (answer.value.text.chars().count(), Unit::Size(1.0)),
+        Shape::Nothing | Shape::Flag | Shape::Number => return Err(Truth::unknown("a number has no length; leave out: the length of")),
+    };
+    Ok(vec![seen(answer, Typed::of_json(&length.into()), Meaning { unit, ..Meaning::UNKNOWN })])
+}
+
+/// A field with the meaning that its name has in this answer.
+fn of_field(answer: &Answer, mut value: Typed, name: &str) -> Seen {
+    let kind = &answer.origin.kind;
+    let report = kind.command().filter(|command| command.is_report());
+    let meaning = match (&report, kind) {
+        (Some(command), _) => Meaning::of_report(&command.name(), name),
+        (None, Kind::Object(_) | Kind::File(Some(_))) => Meaning::of_resource(name),
+        // A `redis.conf`, the metrics of an exporter, or fields of `INFO` that an application passes on.
+        (None, Kind::File(None)) => Meaning { choices: "", ..Meaning::of_report("", name) },
+        _ if ["redis_", "maxmemory", "used_memory"].iter().any(|start| name.starts_with(start)) => Meaning::of_report("", name),
+        _ => Meaning::of_field(name),
+    };
+    if report.is_some() && matches!(value.shape, Shape::Text) {
+        value = Typed::reported(&value.text);
+    }
+    let units = if name.ends_with("_human") { Units::Compose } else { kind.units() };
+    Seen { value, meaning, units, name: name.into(), is_whole: false }
+}
+
+fn of_found(answer: &Answer, found: Found) -> Seen {
+    match found.name {
+        Some(name) => of_field(answer, found.value, &name),
+        None if answer.reply.is_some() => seen(answer, found.value, answer.origin.kind.meaning()),
+        None => of_field(answer, found.value, ""),
+    }
+}
+
+fn at_pointer(answer: &Answer, pointer: &str) -> Selected {
+    let root = answer.reply.as_ref().map_or(&answer.value, |(whole, _)| whole);
+    let has_only_lines = matches!(answer.origin.kind, Kind::File(_) | Kind::Log) || answer.origin.kind.is("INFO CLUSTER|INFO");
+    match field::at_pointer(root, pointer, answer.reply.is_some()) {
+        Ok(found) => Ok(vec![of_found(answer, found)]),
+        Err(_) if has_only_lines && !root.has_parts() => {
+            Err(Truth::unknown("it is not one document of YAML or JSON; name the object instead, or the field without a /"))
+        }
+        Err(_) if is_missing_hash(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        Err(dead_end) => Err(dead_end.presence(false)),
+    }
+}
+
+pub(super) fn is_missing_hash(answer: &Answer) -> bool {
+    answer.text.is_empty() && answer.origin.kind.is("HGETALL HKEYS HVALS")
+}
+
+/// A default of the API server has a value, but only what is written is present.
+fn in_document(answer: &Answer, document: &Object, name: &str, comparison: &Comparison) -> Selected {
+    let is_pointer = name.is_empty() || name.starts_with('/');
+    let pointer = if is_pointer { name.to_owned() } else { pointer::join("", name) };
+    let dead_end = match field::at_pointer(&answer.value, &pointer, false) {
+        Ok(found) => return Ok(vec![of_found(answer, found)]),
+        Err(_) if !is_pointer => return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas")),
+        Err(dead_end) => dead_end,
+    };
+    if matches!(answer.origin.kind, Kind::Object(_)) {
+        if pointer.starts_with("/status") {
+            return Err(Truth::unknown("the manifests have no status; check what the workload does"));
+        }
+        // The API server moves the `stringData` of a Secret to its `data`.
+        let stored = pointer.replacen("/stringData/", "/data/", 1);
+        if (*comparison != Comparison::Present || stored.starts_with("/data/"))
+            && let Ok(found) = field::at_pointer(&object::with_defaults(document), &stored, false)
+        {
+            return Ok(vec![of_found(answer, found)]);
+        }
+    }
+    Err(match schema::has_field(document.api_version(), document.kind(), &pointer) {
+        Some(false) => {
+            Truth::unknown(format!("no {} has such a field; correct the pointer, and write a / within a name as ~1", document.kind()))
+        }
+        is_in_schema => dead_end.presence(is_in_schema.is_some()),
+    })
+}
+
+fn named(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
+    let kind = &answer.origin.kind;
+    if kind.setting().is_some_and(|setting| setting == name) {
+        return Ok(vec![whole(answer, comparison)]);
+    }
+    let opened = answer.value.opened();
+    let root = opened.as_ref().unwrap_or(&answer.value);
+    let values = if root.has_parts() { field::named(root, name) } else { in_lines(answer, name, comparison) };
+    match values {
+        Ok(values) => Ok(values.into_iter().map(|value| of_field(answer, value, name)).collect()),
+        Err(_) if is_missing_hash(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        Err(_) if kind.is("CONFIG|GET") => {
+            Err(Truth::unknown(format!("the command did not ask for {name}; write: the setting \"{name}\" of Redis")))
+        }
+        Err(presence) => Err(presence),
+    }
+}
+
+fn in_lines(answer: &Answer, name: &str, comparison: &Comparison) -> Result<Vec<Typed>, Truth> {
+    let text = &answer.value.text;
+    let is_amount = matches!(comparison, Comparison::Range(..)) || matches!(comparison, Comparison::Is(wanted) if wanted.is_number);
+    // `maxmemory_human` is rounded.
+    let exact = name.strip_suffix("_human").filter(|_| is_amount).map(|name| lines::values(text, name));
+    let values = exact.filter(|values| !values.is_empty()).unwrap_or_else(|| lines::values(text, name));
+    if !values.is_empty() {
+        return Ok(values.into_iter().map(Typed::text).collect());
+    }
+    if !answer.origin.kind.is("INFO") {
+        return Err(lines::presence(text, name));
+    }
+    match lines::presence_in_info(text, name) {
+        Truth::No if *comparison != Comparison::Present && COUNTERS.iter().any(|counter| name.ends_with(counter)) => {
+            Ok(vec![Typed::text("0")])
+        }
+        presence => Err(presence),
+    }
+}
