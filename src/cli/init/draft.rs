@@ -9,18 +9,23 @@ use crate::{base::products::mentions_redis, plan::spec::Markdown};
 
 /// Sections that promise nothing.
 const IGNORED: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see also|licen*|contribut*|contents|\
-    roadmap|todo|changelog|next steps|acknowledg*|project structure|before";
+    roadmap|todo|changelog|next steps|acknowledg*|project structure|before|future|planned|plans|propos*|open questions|follow up*|\
+    backlog|ideas|implementation plan|migration plan|action items|rejected|considered|out of scope";
 /// Sections about what could be, or what was.
 const HYPOTHETICAL: &str = "recommend*|best practice*|tuning|trade off*|tradeoff*|optimiz*|optimis*|alternativ*|example*|option*|\
-    future|planned|development|local|custom*|advanced|comparison|vs|migrat*|upgrad*|rejected|considered|limitation*|missing|out of scope|known issues|unsupported|gaps";
+    development|local|custom*|advanced|comparison|vs|migrat*|upgrad*|limitation*|missing|known issues|unsupported|gaps";
 /// Words that only texts about Redis use.
 const OF_REDIS: &str = "sentinel*|maxmemory|appendonly|appendfsync|aof|rdb|bgsave|requirepass";
-const OTHER_STORES: &str = "postgres*|mysql|mariadb|mongo*|kafka|rabbitmq|elasticsearch|minio|sqlite|etcd|memcached|cassandra|nats";
+const OTHER_SERVERS: &str = "postgres*|mysql|mariadb|mongo*|kafka|rabbitmq|elasticsearch|opensearch|minio|sqlite|etcd|memcached|cassandra|\
+    nats|clickhouse|influx*|timescale*|cockroach*|couch*|dynamodb|neo4j|qdrant|milvus|weaviate|meilisearch|mssql|sql server|zookeeper|\
+    keycloak|nginx";
 /// What promises are about.
-const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|replica*|master|sentinel*|evict*|expir*|ttl|password*|\
-    auth*|tls|ssl|encrypt*|expos*|internal|reachable|polic*|backup*|snapshot*|restor*|alert*|metric*|availab*|unavailable|recover*|stor*|\
-    memory|maxmemory|limit*|must|never|always|only|guarantee*|ensur*|automatic*|within|database*|db|port|dns|cach*|queue*|session*|\
-    ephemeral|latency|load*|fallback|connect*|lock*|pub sub|stream*|key|keys|prefix|affinity|scal*|at most|at least";
+const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|replica*|sentinel*|evict*|expir*|ttl|password*|auth|\
+    authenticat*|tls|ssl|encrypt*|expos*|reachable|backup*|snapshot*|restor*|alert*|unavailable|recover*|maxmemory|ephemeral|fallback|affinity";
+/// These make a promise only with a number or a firm word. "Redis holds the sessions" describes.
+const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|limit*|database*|db|port|dns|cach*|queue*|session*|\
+    latency|load*|connect*|lock*|pub sub|stream*|key|keys|prefix*|scal*";
+const FIRM: &str = "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
 
 /// One Rule.
 #[derive(Debug)]
@@ -75,54 +80,88 @@ fn is_of_redis(text: &str) -> bool {
     mentions_redis(text) || Words::of(text).has(OF_REDIS)
 }
 
+/// What a heading or a sentence speaks of.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subject {
+    Redis,
+    Other,
+    Both,
+}
+
+impl Subject {
+    fn of(text: &str) -> Option<Self> {
+        match (is_of_redis(text), Words::of(text).has(OTHER_SERVERS)) {
+            (true, true) => Some(Self::Both),
+            (true, false) => Some(Self::Redis),
+            (false, true) => Some(Self::Other),
+            (false, false) => None,
+        }
+    }
+
+    /// What it names, or else its lead, or else the sentence that it continues: "It keeps them for a day."
+    fn of_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
+        let continued = previous.filter(|_| statement.words.starts_with("it|its|this|they|their|data|the data|keys"));
+        Self::of(&statement.text).or_else(|| Self::of(&statement.lead.all().join(" "))).or(continued)
+    }
+}
+
+/// Whether a statement without a scenario deserves a draft.
+fn is_promise(statement: &Statement, is_hypothetical: bool) -> bool {
+    let Statement { words, lead, text, .. } = statement;
+    if statement.is_code || statement.is_instruction || text.ends_with([':', '?']) || words.all().len() < 3 {
+        return false;
+    }
+    let is_firm = words.has(FIRM);
+    let has_number = words.all().iter().any(|word| word.parse::<f64>().is_ok());
+    let has_topic = words.has(TOPICS) || (is_firm || has_number) && (words.has(WEAK_TOPICS) || lead.has(TOPICS));
+    let is_binding = if is_hypothetical { is_firm && statement.is_claim } else { statement.is_claim || is_firm || has_number };
+    is_binding && (has_topic || words.has("must|never|always|at most|at least"))
+}
+
 /// Of one section, or of the text before the first heading. A scenario comes with the statement that it is made from.
 fn bodies(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<(Body, Option<String>)> {
-    let lineage: Vec<usize> = document.lineage(index).collect();
-    let titles = |with_first: bool| {
-        // The document's title names its subject, whatever other words it has.
-        let has_title = document.sections.get(1).is_none_or(|second| second.parent.is_some());
-        let own = lineage.iter().filter(|index| with_first || !has_title || **index > 0);
-        own.map(|index| document.sections[*index].heading.as_str()).collect::<Vec<_>>().join(" ")
-    };
-    let (title, text) =
-        index.map_or(("", &document.preamble), |index| (document.sections[index].heading.as_str(), &document.sections[index].body));
-    let (above, heading, is_about_redis) = (Words::of(&titles(false)), Words::of(title), is_of_redis(&titles(true)));
-    if above.has(IGNORED) {
+    let heading_of = |index: usize| document.sections[index].heading.as_str();
+    // The document's title names its subject, whatever other words it has.
+    let headings: Vec<&str> = document.lineage(index).filter(|index| !document.is_title(*index)).map(heading_of).collect();
+    let above = Words::of(&headings.join(" "));
+    if above.has(IGNORED) || headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan")) {
         return Vec::new();
     }
-    let (is_factual, mut all) = (!above.has(HYPOTHETICAL) && !above.has(NEGATIONS), statements(text));
-    // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
-    let of_heading = statements(title).into_iter().filter(|_| !all.is_empty());
-    let of_heading: Vec<Statement> = of_heading.map(|statement| Statement { is_code: true, ..statement }).collect();
+    let of_section = document.lineage(index).map(heading_of).find_map(Subject::of).filter(|subject| *subject != Subject::Both);
+    let name = index.map_or("", heading_of).split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = index.map_or(&document.preamble, |index| &document.sections[index].body);
+    let heading = Words::of(&name);
+    let is_hypothetical = above.has(HYPOTHETICAL);
+    let is_factual = !is_hypothetical && !above.has(NEGATIONS);
+    let mut all = statements(text);
     let has_code = all.iter().any(|statement| statement.is_code);
-    all.extend(of_heading);
-    let (mut bodies, mut untried, mut follows_redis) = (Vec::new(), Vec::new(), false);
-    let name = title.split_whitespace().collect::<Vec<_>>().join(" ");
-    for statement in &all {
-        let names_redis = is_of_redis(&statement.text) || is_of_redis(&statement.lead.all().join(" "));
-        let names_other = statement.words.has(OTHER_STORES);
-        // "It keeps them for a day."
-        follows_redis = names_redis || follows_redis && statement.words.starts_with("it|its|this|they|data|keys");
-        if !is_about_redis && !follows_redis {
-            continue;
-        }
-        let is_tried = is_factual && statement.is_claim && (!names_other || statement.is_code && statement.words.has(OF_REDIS));
+    // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
+    if !all.is_empty() {
+        all.extend(statements(&name).into_iter().map(|statement| Statement { is_code: true, ..statement }));
+    }
+    let mut bodies = Vec::new();
+    let mut untried = Vec::new();
+    let mut subject = None;
+    for statement in all.iter().filter(|statement| !statement.is_plan) {
+        subject = Subject::of_statement(statement, subject);
+        let is_only_of_redis = match subject.or(of_section) {
+            Some(Subject::Redis) => true,
+            Some(Subject::Both) => statement.is_code && statement.words.has(OF_REDIS),
+            Some(Subject::Other) | None => continue,
+        };
+        let is_tried = is_factual && statement.is_claim && is_only_of_redis;
         let promises = if is_tried { Claim { statement, heading: &heading, topology }.promises() } else { Vec::new() };
-        let words = statement.words.all().len();
-        let is_promise = words >= 3 && statement.words.has(TOPICS) || words >= 2 && statement.lead.has(TOPICS);
-        if is_promise && promises.is_empty() && !statement.is_instruction && !statement.is_code {
+        if promises.is_empty() && is_promise(statement, is_hypothetical) {
             untried.push(statement.text.clone());
         }
         let source = if statement.is_code { format!("code or the heading of the section {name}") } else { statement.text.clone() };
         bodies.extend(promises.into_iter().map(|usual| (Body::Tried(usual), Some(source.clone()))));
     }
-    // No list of words can show that the scenarios try what the section means, and all of it.
-    if !bodies.is_empty() {
-        untried.push(format!("The section {name} means what its scenarios try, and promises no more"));
-    }
     // Commands under such a heading promise that they work.
-    let is_procedure = heading.has("backup*|restor*|failover|scaling|recovery|tls") && has_code && (is_about_redis || is_of_redis(text));
-    if is_procedure && untried.is_empty() {
+    let is_procedure = heading.has("backup*|restor*|failover|scaling|recovery|tls") && has_code;
+    let is_about_redis = of_section == Some(Subject::Redis) || is_of_redis(text);
+    let has_rule = !bodies.is_empty() || !untried.is_empty();
+    if is_procedure && is_about_redis && !has_rule {
         untried.push(format!("The commands of the section {name} work"));
     }
     bodies.extend((!untried.is_empty()).then_some((Body::Draft(untried), None)));

@@ -2,6 +2,7 @@
 
 mod draft;
 mod feature;
+mod links;
 mod statements;
 mod usual;
 mod words;
@@ -30,6 +31,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use clap::Args;
+use links::Links;
 use serde_json::Value;
 use std::{
     cmp::Reverse,
@@ -108,7 +110,7 @@ impl Init {
             print("Nothing was written: there is no Redis that can run here. `redis-conformance list` says why.\n")?;
             return Ok(Exit::Undecided);
         }
-        let example = self.example(&found, &config)?;
+        let example = self.example(&found, &Links::of(&documents), &config)?;
         let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
         let entry = example.as_ref().map(|example| self.entry(example, (system, feature_file), &documents, &config));
         let settings = uses(&found, &redactor) + entry.as_deref().unwrap_or_default();
@@ -171,12 +173,18 @@ impl Init {
         Ok(documents)
     }
 
-    /// The Redis with the most connections makes the best example. It must be there when its paths are read as those of a system.
-    fn example<'f>(&self, found: &'f [Found<'f>], config: &Config) -> Result<Option<Example<'f>>, Problem> {
+    /// The best example is the Redis that the documents link, or else the one with the most connections.
+    /// It must be there when its paths are read as those of a system.
+    fn example<'f>(&self, found: &'f [Found<'f>], links: &Links, config: &Config) -> Result<Option<Example<'f>>, Problem> {
         let mut ranked: Vec<&Found<'_>> = found.iter().collect();
-        ranked.sort_by_key(|one| {
+        ranked.sort_by_cached_key(|one| {
             let candidate = &one.deployment.candidate;
-            (!candidate.with.is_empty() || !candidate.is_one_path(), Reverse(one.usage.connections.len()), one.is_replica)
+            (
+                Reverse(links.count(&one.files())),
+                !candidate.with.is_empty() || !candidate.is_one_path(),
+                Reverse(one.usage.connections.len()),
+                one.is_replica,
+            )
         });
         let (options, runtime) =
             (LoadOptions::new(self.charts.charts().options(&self.values, &[], config), Trust::inherited()), runtime()?);
@@ -212,6 +220,12 @@ impl Init {
 }
 
 impl<'d> Found<'d> {
+    /// The paths of its deployment, and the file of its workload.
+    fn files(&self) -> Vec<PathBuf> {
+        let servers = self.deployment.roles.servers().filter(|server| server.id.workload == self.workload);
+        servers.map(|server| server.id.place.file.to_path_buf()).chain(self.deployment.candidate.paths.iter().cloned()).collect()
+    }
+
     fn all(deployment: &'d Deployment, config: &Config, redactor: &Redactor) -> Vec<Self> {
         let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
         let index = Index::of(set);

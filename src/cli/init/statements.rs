@@ -9,6 +9,10 @@ const HEDGES: &str = "may|might|could|would|can be|you can|consider|recommend*|o
     for better|for maximum|if you|when you|when enabled|when set|when using|only if|only when|with the flag|supports|\
     was|were|had|removed|dropped|deprecated|rarely|seldom|sometimes|usually|avoid*|prevent*|\
     development|dev|staging|for production|in production|non production";
+/// With these a sentence says what is not so yet.
+const PLANS: &str = "yet|todo|tbd|planned|plan to|plans to|plan is|we will|we ll|we want|we should|we need to|going to|intend*|propos*|upcoming|\
+    soon|future|roadmap|next release|next quarter|next sprint|next step*|to be done|to be added|will be set|will be added|will be enabled|\
+    will be configured|will be raised|will be changed|will get|will move|will switch|should be set|should be enabled|needs to be";
 /// A sentence that begins with one of these tells the reader to do something.
 const INSTRUCTIONS: &str = "add|adjust|apply|change|check|choose|configure|connect|consider|copy|create|delete|deploy|disable|edit|enable|encrypt|\
     ensure|generate|import|install|make sure|modify|monitor|mount|open|or|please|provide|register|remove|replace|restrict|review|run|see|\
@@ -26,6 +30,8 @@ pub(super) struct Statement {
     pub(super) is_code: bool,
     /// It tells the reader what to do.
     pub(super) is_instruction: bool,
+    /// It says what is not so yet.
+    pub(super) is_plan: bool,
     /// It says what is so: it is no advice, question, comparison or special case.
     pub(super) is_claim: bool,
 }
@@ -38,9 +44,15 @@ impl Statement {
     }
 }
 
+fn is_plan(words: &Words) -> bool {
+    let awaits_a_change = words.around("once|after|until").iter().any(|(_, after)| after.first() == Some(&"we"))
+        || words.has("once|until") && words.has("is set|is enabled|is added|is configured|is merged|is in place|lands");
+    awaits_a_change || words.has(PLANS) || words.starts_with("plan|goal|idea")
+}
+
 fn is_hedged(words: &Words) -> bool {
     let is_of_fault = |after: &[&str]| after.iter().any(|word| is(word, FAULTS) || word.parse::<u64>().is_ok());
-    words.has(HEDGES) || words.around("if").iter().any(|(_, after)| !is_of_fault(after.as_slice()))
+    is_plan(words) || words.has(HEDGES) || words.around("if").iter().any(|(_, after)| !is_of_fault(after.as_slice()))
 }
 
 /// `Backup: Consider …` begins after its label.
@@ -69,7 +81,8 @@ impl Reader {
         let (words, lead) = (Words::of(&text), Words::of(&leads.join(" ")));
         let is_instruction = !is_code && is_instruction(&text) || leads.iter().any(|lead| is_instruction(lead));
         let is_open = is_open || is_hedged(&lead) || lead.has(NEGATIONS) || !is_code && (is_hedged(&words) || text.ends_with('?'));
-        self.statements.push(Statement { text, words, lead, is_code, is_instruction, is_claim: !is_open && !is_instruction });
+        let is_plan = self.is_open_task || is_plan(&lead) || !is_code && is_plan(&words);
+        self.statements.push(Statement { text, words, lead, is_code, is_instruction, is_plan, is_claim: !is_open && !is_instruction });
     }
 
     fn end_prose(&mut self) {

@@ -34,6 +34,11 @@ pub(super) struct Claim<'c> {
 const LIMITS: &str = "within|under|at most|up to|less than|no more than|not more than|maximum|max";
 const RESTARTS: &str = "restart*|reboot*|crash*|kill*|reschedul*|recreat*|redeploy*|pod is deleted|pod deletion*";
 const LOSS: &str = "lost|lose|loses|losing|loss|wiped";
+const ASKS_FOR_PASSWORD: &str = "requires a password|require a password|needs a password|need a password|asks for a password|\
+    password is required|password protected|protected by a password|protected with a password|secured with a password|\
+    secured by a password|behind a password|authenticate with a password|authenticates with a password|uses password authentication|\
+    requires authentication|requires auth|auth is enabled|requirepass is set|with requirepass|via requirepass|authentication password";
+const NEVER_WITHOUT_PASSWORD: &str = "cannot connect without|nobody can connect without|no client can connect without|never runs without";
 const POLICIES: [&str; 8] =
     ["noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"];
 
@@ -213,14 +218,17 @@ impl Claim<'_> {
     }
 
     fn login(&self) -> Option<Usual> {
-        let is_of_others = self.has("jwt|oauth|token*|session*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|variable*|secret*")
-            || self.has("tls|mtls|ssl|cert*|rotat*|chang*|length|long|characters|strong|stored");
+        let is_of_others = self.has("jwt|oauth|token*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|admin*|staff|customer*");
+        // "The password must be long", or "must be stored in a Secret", does not say that Redis asks for one.
+        let is_of_its_form = self.has("session*|variable*|secret*|tls|mtls|ssl|cert*|rotat*|chang*|length|long|characters|strong|stored");
         let subject = "password*|requirepass|auth|authenticat*|unauthenticated";
         let is_refused =
             self.has("without|unauthenticated") && self.affirms("refus*|reject*|denied|noauth").is_some() && !self.has("not|never");
         let is_required = self.has("requir*|protect*|enabled|enforc*|must|need*") && self.affirms(subject) == Some(true);
+        let is_implied = self.has(subject) && !is_of_its_form && (is_refused || is_required && !self.has(NEGATIONS));
+        let is_stated = self.affirms(ASKS_FOR_PASSWORD) == Some(true) || self.has(NEVER_WITHOUT_PASSWORD) && self.has(subject);
         let steps = "When \"PING\" is sent to each Redis without a password\nThen each answer is the error \"NOAUTH\"";
-        (self.has(subject) && !is_of_others && (is_refused || is_required && !self.has(NEGATIONS)))
+        (!is_of_others && (is_stated || is_implied))
             .then(|| usual("Redis refuses clients without a password", "A client sends no password", steps))
     }
 
@@ -330,6 +338,16 @@ mod tests {
     #[case("Sessions are never evicted.", "")]
     #[case("Redis requires a password.", LOGIN)]
     #[case("Clients without a password are refused.", LOGIN)]
+    #[case("Redis requires a password, which is stored in a Secret.", LOGIN)]
+    #[case("The session store is password-protected and has no replica.", LOGIN)]
+    #[case("Clients authenticate with a password from the variable REDIS_PASSWORD.", LOGIN)]
+    #[case("Clients cannot connect without a password.", LOGIN)]
+    #[case("The password must be stored in a Secret.", "")]
+    #[case("Redis is not password-protected.", "")]
+    #[case("Once `--maxmemory 300mb` is set, the host is safe.", "")]
+    #[case("We will switch to allkeys-lru.", "")]
+    #[case("Plan:\n```\nappendonly yes\n```", "")]
+    #[case("Once memory is full, old keys are evicted.", "Redis has a memory limit and a policy that evicts")]
     #[case("No password is required.", "")]
     #[case("Redis accepts clients without a password.", "")]
     #[case("Redis is never exposed outside the cluster.", INSIDE)]

@@ -70,9 +70,16 @@ impl Markdown {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
 
-    /// The section or its nearest parent, if a guarantee cites it.
+    /// Whether this heading is the first, and the next one is below it.
+    pub(crate) fn is_title(&self, index: usize) -> bool {
+        index == 0 && self.sections.get(1).is_none_or(|second| second.parent.is_some())
+    }
+
+    /// The section or its nearest parent, if a guarantee cites it. The title of the whole document covers only its own text.
     pub(crate) fn covering(&self, index: usize) -> Option<&Section> {
-        self.lineage(Some(index)).map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
+        let spans_all = |above: usize| above == 0 && self.lineage(self.sections.len().checked_sub(1)).any(|top| top == 0);
+        let candidates = self.lineage(Some(index)).filter(|above| *above == index || !spans_all(*above));
+        candidates.map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
     }
 
     /// Whether a section has text of its own that no guarantee covers.
@@ -143,6 +150,15 @@ mod tests {
             "---\ntitle: x\n---\n# Till\n## 2. ✅ Daily `Work`\n### Backup\n```\n# Comment\n```\nAudit\n---\n### Backup\n## 1. Backup";
         let document = Markdown::parse(&text.replace('\n', end), Path::new("a.md"));
         assert_eq!(document.find(cited).into_iter().map(|index| document.sections[index].place.line).collect::<Vec<_>>(), lines);
+    }
+
+    #[rstest::rstest]
+    #[case::title("# Redis\na\n## Access\nb", true)]
+    #[case::first_chapter("# Redis\na\n## Access\nb\n# Shop", false)]
+    fn a_title_does_not_cover_its_sections(#[case] text: &str, #[case] is_uncovered: bool) {
+        let mut document = Markdown::parse(text, Path::new("a.md"));
+        document.sections[0].guarantees.push("A-1".into());
+        assert_eq!([document.is_uncovered(0), document.is_uncovered(1)], [false, is_uncovered]);
     }
 
     proptest::proptest! {

@@ -76,22 +76,40 @@ fn standings(report: &Value) -> Value {
 #[test]
 fn each_scenario_gets_a_verdict_and_no_draft_a_tick() {
     let repository = Repository::of(&[("k8s/redis.yaml", &redis("shop")), ("docs/redis.md", DOCUMENT)]);
-    repository.run("init --document docs/redis.md").is(0, &["Rules with a scenario: 5; drafts, which are not tested: 5"]);
+    repository.run("init --document docs/redis.md").is(0, &["Rules with a scenario: 5; drafts, which are not tested: 2"]);
     let run = repository.run("verify my-redis --format json");
     let expected = json!([
         ["Acknowledged writes survive when Redis is deleted", "holds"],
         ["They expire after a day", "undecided"],
         ["Redis runs with maxmemory 64mb", "violated"],
-        ["The section Data means what its scenarios try, and promises no more", "undecided"],
         ["Redis refuses clients without a password", "holds"],
         ["No object exposes Redis to the outside", "holds"],
-        ["The section Access means what its scenarios try, and promises no more", "undecided"],
         ["Rule: staff log in with the password [redacted], see the section \"Keys\"", "undecided"],
         ["A finished snapshot by BGSAVE holds every acknowledged write", "holds"],
-        ["The section Backup means what its scenarios try, and promises no more", "undecided"],
     ]);
     assert_eq!(standings(&run.json()), expected, "{}", run.output);
     assert!(!run.output.contains("section-"), "{}", run.output);
+}
+
+#[rstest]
+#[case::a_plan("# Redis\n\nOnce `maxmemory 300mb` is set, no key is lost.\n\n## Proposal\n\nA password is required.")]
+#[case::below_another_database("# Redis and MySQL\n\n## MySQL\n\n### Access\n\nA password is required.")]
+#[case::after_another_database("# Redis\n\nOrders are in Postgres. They survive a restart.")]
+#[case::a_description("# Redis\n\nRedis holds the sessions and caches pages.")]
+fn what_promises_nothing_about_redis_gets_no_rule(#[case] document: &str) {
+    let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("redis.md", document)]);
+    repository.run("init --document redis.md").is(0, &["no promise about Redis was found"]);
+}
+
+#[rstest]
+#[case("[the manifest](../west/redis.yaml#L3)", "west")]
+#[case("`west/`", "west")]
+#[case("east/redis.yaml", "east")]
+fn the_feature_is_about_the_manifests_that_the_document_links(#[case] link: &str, #[case] folder: &str) {
+    let document = format!("# Redis\n\nA password is required. See {link}.\n");
+    let repository =
+        Repository::of(&[("east/redis.yaml", &redis("east")), ("west/redis.yaml", &redis("west")), ("docs/redis.md", &document)]);
+    repository.run("init --document docs/redis.md").is(0, &[&format!("It is about StatefulSet {folder}/redis")]);
 }
 
 #[test]
