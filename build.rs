@@ -8,13 +8,39 @@ use std::{
 
 fn main() -> io::Result<()> {
     // Every command in a pod starts it anew. Bound to fixed addresses it has none to adjust first: there are a quarter of a million.
-    println!("cargo::rustc-link-arg-bins=-no-pie");
-    println!("cargo::rustc-link-arg-tests=-no-pie");
+    if env::var("CARGO_CFG_TARGET_OS").is_ok_and(|os| os == "linux") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+        println!("cargo::rustc-link-arg-tests=-no-pie");
+    }
     let root = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").ok_or_else(|| io::Error::other("cargo names no CARGO_MANIFEST_DIR"))?);
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("cargo names no OUT_DIR"))?);
+    println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD={}", digest(&root)?);
     fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"], "include_bytes")?)?;
     fs::write(out.join("rendered.rs"), embedded(&root, &["fixtures/rendered"], "include_str")?)?;
     fs::write(out.join("explanations.rs"), explanations(&root)?)
+}
+
+/// Tells builds apart by their sources. It is FNV-1a, because the hasher of `std` may differ between two compilers.
+fn digest(root: &Path) -> io::Result<String> {
+    let mut files = inputs(root, &["src", "features", "k8s", "fixtures/rendered"])?;
+    for name in ["build.rs", "Cargo.toml", "Cargo.lock", "ci/kind.yaml", "ci/k3d.yaml"] {
+        if root.join(name).is_file() {
+            println!("cargo::rerun-if-changed={name}");
+            files.push(root.join(name));
+        }
+    }
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    for file in files {
+        let name = file.strip_prefix(root).map_err(io::Error::other)?.to_string_lossy();
+        let is_of_an_editor = name.contains("/.") || name.ends_with(['~', '#']);
+        if is_of_an_editor {
+            continue;
+        }
+        for byte in [name.as_bytes(), &fs::read(&file)?, &[]].join(&0) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        }
+    }
+    Ok(format!("{:012x}", hash >> 16))
 }
 
 /// The name and the content of each file in the folders.

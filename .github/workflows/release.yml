@@ -74,7 +74,7 @@ jobs:
           docker run --rm --privileged "$image" doctor
           # No stand-in can pass this.
           docker run --rm --privileged "$image" images pull redis:7-alpine
-          docker tag "$image" "redis-conformance-node:${TAG#v}"
+          docker tag "$image" "redis-conformance-node:$(program/redis-conformance --version | cut -d' ' -f2)"
           program/redis-conformance verify k8s/mcp --event pod-deleted --target docker
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GITHUB_TOKEN"
           docker push "$image"

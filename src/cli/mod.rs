@@ -39,6 +39,7 @@ mod verify;
 mod what;
 
 use crate::{
+    base::build,
     config_file::Config,
     report::{ColorWhen, Style},
     scenario::{
@@ -63,7 +64,7 @@ use what::What;
 
 /// Run Kubernetes manifests with real Redis, break things on purpose and report what survives.
 #[derive(Debug, Parser)]
-#[command(name = "redis-conformance", version, after_help = after_help(), disable_help_subcommand = true, max_term_width = 120)]
+#[command(name = "redis-conformance", version = build::VERSION, after_help = after_help(), disable_help_subcommand = true, max_term_width = 120)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -197,7 +197,7 @@ impl Mutate {
     fn report(&self, run: &MutationRun, took: Duration, arguments: &Arguments) -> String {
         match self.format {
             TableFormat::Text => mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color)),
-            TableFormat::Json => mutation_run_json(run, &self.what.place.target, took, env!("CARGO_PKG_VERSION")),
+            TableFormat::Json => mutation_run_json(run, &self.what.place.target, took, crate::base::build::VERSION),
         }
     }
 }

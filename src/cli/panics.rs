@@ -75,7 +75,7 @@ fn report(panic: &PanicHookInfo<'_>) {
     let arguments = without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
         "redis-conformance {}\nat {at}\n{words}\narguments: {arguments:?}\n\n{}\n",
-        env!("CARGO_PKG_VERSION"),
+        crate::base::build::VERSION,
         Backtrace::force_capture()
     );
     let folder = FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);

@@ -249,7 +249,7 @@ impl Session {
         Run {
             id: self.id.clone(),
             target: what.place.target.clone(),
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: crate::base::build::VERSION.into(),
             started: rfc3339(self.clock.began()),
             took,
             strict: false,

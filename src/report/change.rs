@@ -313,7 +313,7 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let Changes { changed, remarks, .. } = changes;
     let report = json!({
         "schema": SCHEMA,
-        "tool": tool(env!("CARGO_PKG_VERSION")),
+        "tool": tool(crate::base::build::VERSION),
         "base": compared.base,
         "head": compared.head,
         "strict": compared.strict,

@@ -98,7 +98,7 @@ fn as_json(fixed: &Fixed, _: &Style) -> String {
         serde_json::json!({"exit": json::exit(ending), "findings": verdict.findings(), "survival": verdict.survivals()})
     });
     let report = serde_json::json!({
-        "schema": json::SCHEMA, "tool": json::tool(env!("CARGO_PKG_VERSION")), "exit": after["exit"], "fixes": fixed.fixes,
+        "schema": json::SCHEMA, "tool": json::tool(crate::base::build::VERSION), "exit": after["exit"], "fixes": fixed.fixes,
         "unfixed": fixed.unfixed, "not_fixed": fixed.dropped, "diff": fixed.diff, "written": fixed.written, "before": before, "after": after,
     });
     format!("{report:#}\n")

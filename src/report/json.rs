@@ -1,7 +1,7 @@
 //! The report for programs: JSON with a schema number that moves when a field changes its meaning or goes.
 
 use super::{Run, causes::reason_of};
-use crate::{plan::spec::Coverage, verdicts::Ending};
+use crate::{base::build, plan::spec::Coverage, verdicts::Ending};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -51,7 +51,11 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
     format!("{report:#}\n")
 }
 
+/// `version` is the package's alone. The digest is known only of this build, not of a run that a caller of the library made up.
 pub(super) fn tool(version: &str) -> Value {
+    if version == build::VERSION {
+        return json!({ "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION"), "build": build::DIGEST });
+    }
     json!({ "name": env!("CARGO_PKG_NAME"), "version": version })
 }
 

@@ -136,6 +136,6 @@ fn text(listing: &Listing, style: &Style) -> String {
 }
 
 fn as_json(Listing { deployments, without_redis }: &Listing, _: &Style) -> String {
-    let tool = json::tool(env!("CARGO_PKG_VERSION"));
+    let tool = json::tool(crate::base::build::VERSION);
     format!("{:#}\n", serde_json::json!({"schema": json::SCHEMA, "tool": tool, "deployments": deployments, "without_redis": without_redis}))
 }

@@ -133,7 +133,7 @@ fn with_overlays(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json
 }
 
 fn as_json(predicted: &Predicted, _: &Style) -> String {
-    let (tool, exit) = (json::tool(env!("CARGO_PKG_VERSION")), json::exit(&predicted.exit()));
+    let (tool, exit) = (json::tool(crate::base::build::VERSION), json::exit(&predicted.exit()));
     let report = serde_json::json!({
         "schema": json::SCHEMA, "tool": tool, "exit": exit,
         "findings": with_overlays(predicted, &predicted.findings), "hints": with_overlays(predicted, &predicted.hints),

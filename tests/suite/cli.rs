@@ -295,13 +295,25 @@ fn two_runs_at_once_do_not_meet() {
     }
 }
 
+const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), "-", env!("REDIS_CONFORMANCE_BUILD"));
+
+#[test]
+fn the_version_and_the_reports_name_the_build() {
+    assert_eq!(text(&run(&["--version"]).stdout), format!("redis-conformance {BUILD}\n"));
+    let output = run(&["list", "fixtures/workers/shell", "--format", "json"]);
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(report["tool"]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(report["tool"]["build"], env!("REDIS_CONFORMANCE_BUILD"));
+}
+
 #[rstest]
+#[case::other_sources(concat!(env!("CARGO_PKG_VERSION"), "-000000000000"), "use one build for both")]
 #[case::another_version("99.0.0", "redis-conformance 99.0.0")]
-#[case::a_missing_path(env!("CARGO_PKG_VERSION"), "./absent does not exist")]
+#[case::a_missing_path(BUILD, "./absent does not exist")]
 fn a_request_that_fails_gets_one_typed_reply(#[case] version: &str, #[case] words: &str) {
     let request = serde_json::json!({ "redis-conformance": version, "body": { "Tests": { "Skip": [] } } });
     let output = run(&["verify", &format!("--request={request}"), "./absent"]);
     let reply: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one line of JSON");
-    assert_eq!((output.status.code(), reply["redis-conformance"].as_str()), (Some(2), Some(env!("CARGO_PKG_VERSION"))));
+    assert_eq!((output.status.code(), reply["redis-conformance"].as_str()), (Some(2), Some(BUILD)));
     assert!(reply["body"]["Failed"].as_str().is_some_and(|error| error.contains(words)), "{reply}");
 }

@@ -194,10 +194,16 @@ async fn what_does_not_start_is_named() {
 #[rstest]
 #[case::missing(None, "cannot be started")]
 #[case::of_another_version(Some(r#"echo '{"redis-conformance":"99.0.0","body":{}}'"#), "from redis-conformance 99.0.0")]
+#[case::of_other_sources(
+    Some(concat!(r#"echo '{"redis-conformance":""#, env!("CARGO_PKG_VERSION"), r#"-000000000000","body":"Accepted"}'"#)),
+    "use one build for both"
+)]
 #[case::of_another_build(
     Some(concat!(
         r#"printf '{"redis-conformance":""#,
         env!("CARGO_PKG_VERSION"),
+        "-",
+        env!("REDIS_CONFORMANCE_BUILD"),
         r#"","body":%s}\n' '"Accepted"' '{"New":1}' '{"Reply":{"Ok":{"Done":[]}}}'; cat >/dev/null"#
     )),
     "unknown variant `New`"

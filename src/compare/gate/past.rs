@@ -26,7 +26,7 @@ const MOST: usize = 500;
 pub(super) fn key(run: impl Hash) -> String {
     let programs: Vec<_> =
         [env::current_exe().ok(), which::which("redis-server").ok()].into_iter().flatten().map(|path| identity(&path)).collect();
-    digest((ENGINE, env!("CARGO_PKG_VERSION"), programs, images(), run))
+    digest((ENGINE, crate::base::build::VERSION, programs, images(), run))
 }
 
 /// What changes when another version of the program is installed.

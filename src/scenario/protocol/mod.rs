@@ -10,6 +10,7 @@ mod reply;
 mod request;
 mod served;
 
+use crate::base::build::VERSION;
 pub(crate) use child::{Call, Ended, PROGRAM};
 pub(crate) use conversation::{Answered, Ask, Hidden, Question, Refusal, Replied, Reply, answer};
 pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
@@ -17,8 +18,6 @@ pub(crate) use request::{Comparison, Request, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 pub(crate) use served::Served;
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Its shape never changes, so that any two versions of the program recognise each other.
 #[derive(Serialize, Deserialize)]
@@ -32,7 +31,7 @@ struct Envelope<T> {
 pub(crate) enum DecodeError {
     #[error("it is not from redis-conformance")]
     Foreign,
-    #[error("it is from redis-conformance {0}, and this is {VERSION}; use one version for both")]
+    #[error("it is from redis-conformance {0}, and this is {VERSION}; use one build for both")]
     OtherVersion(String),
     #[error("it is from another build of redis-conformance {VERSION} ({0}); use one build for both")]
     OtherBuild(serde_json::Error),

@@ -163,7 +163,7 @@ fn installation() -> String {
     let enabled: Vec<&str> = all.into_iter().filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name).collect();
     let features = if enabled.is_empty() { String::new() } else { format!(" --features {}", enabled.join(",")) };
     let command = format!("cargo install --locked --path '{SOURCE}'{features}");
-    format!("this library needs redis-conformance {VERSION} of the same build; to install it, run: {command}")
+    format!("this library needs redis-conformance {VERSION}; to install it, run: {command}")
 }
 
 const SOURCE: &str = env!("CARGO_MANIFEST_DIR");

@@ -75,7 +75,7 @@ impl Container {
         let request = GenericImage::new(name, tag)
             .with_entrypoint("/bin/sh")
             .with_cmd(["-c", FIRST])
-            .with_label(LABEL, env!("CARGO_PKG_VERSION"))
+            .with_label(LABEL, crate::base::build::VERSION)
             .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
             .with_security_opt("seccomp=unconfined")
             .with_security_opt("apparmor=unconfined")

@@ -101,7 +101,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
 
 /// The image that fits this program.
 fn image() -> String {
-    format!("{NODE_IMAGE}:{}", env!("CARGO_PKG_VERSION"))
+    format!("{NODE_IMAGE}:{}", crate::base::build::VERSION)
 }
 
 /// A Docker that answers.

@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-const IMAGE: &str = concat!("redis-conformance-node:", env!("CARGO_PKG_VERSION"));
+const IMAGE: &str = concat!("redis-conformance-node:", env!("CARGO_PKG_VERSION"), "-", env!("REDIS_CONFORMANCE_BUILD"));
 const LABEL: &str = "redis-conformance.io/node";
 
 /// Takes the machine, since each test counts what is in Docker, and builds the image once.
@@ -32,9 +32,9 @@ fn ready() -> MutexGuard<'static, ()> {
     BUILT.call_once_force(|_| {
         let answers = Command::new("docker").arg("info").output().is_ok_and(|output| output.status.success());
         assert!(answers, "`docker info` fails: run `sudo systemctl start docker`, or leave these tests out with `--skip in_docker_`");
-        // The image of an earlier build has another program. The first run builds it again.
-        if !docker(&["image", "ls", "--quiet", IMAGE]).is_empty() {
-            docker(&["image", "rm", "--force", IMAGE]);
+        // Each build has an image of its own, and they would fill the disk. The first run builds that of this one.
+        for image in docker(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}", "redis-conformance-node:*"]).lines() {
+            docker(&["image", "rm", "--force", image]);
         }
         let evidence = tempfile::tempdir().expect("a folder");
         succeeds(

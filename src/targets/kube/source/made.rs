@@ -368,7 +368,7 @@ impl Source for Made {
     async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>> {
         // This program runs in a pod only if it was built for Linux.
         if image == CLIENT_IMAGE && !cfg!(target_os = "linux") {
-            let node = format!("{}:{}", crate::targets::image::NODE_IMAGE, env!("CARGO_PKG_VERSION"));
+            let node = format!("{}:{}", crate::targets::image::NODE_IMAGE, crate::base::build::VERSION);
             if self.docker.run(&["image", "ls", "--quiet", &node], TIMEOUT).await?.trim().is_empty() {
                 crate::targets::image::build::build(&node).await.with_context(|| format!("the image {node} cannot be built"))?;
             }
