@@ -26,6 +26,11 @@ options:
         nodeFilters: ["server:*"]
       - arg: --kube-controller-manager-arg=node-monitor-grace-period=16s
         nodeFilters: ["server:*"]
+      # The nodes share this machine's disk. When it is well filled, a kubelet would delete imported images, which no registry has.
+      - arg: --kubelet-arg=image-gc-high-threshold=100
+        nodeFilters: ["server:*", "agent:*"]
+      - arg: --kubelet-arg=eviction-hard=imagefs.available<0%,nodefs.available<0%
+        nodeFilters: ["server:*", "agent:*"]
       # What no manifest here asks for, and the machine's cores can do without.
       - arg: --disable=traefik
         nodeFilters: ["server:*"]

@@ -364,6 +364,11 @@ pub trait Target: Send + Sync {
         None
     }
 
+    /// Whether network policies may learn of a pod some seconds after its start, as those of k3s do.
+    fn has_late_policies(&self) -> bool {
+        false
+    }
+
     /// The volumes that an image declares; `None` if the image itself is not at hand.
     async fn image_volumes(&self, _image: &str) -> Option<Vec<std::path::PathBuf>> {
         None

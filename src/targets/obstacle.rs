@@ -1,6 +1,6 @@
 //! Why a pod will never become ready by waiting, as its status shows.
 
-use super::status::{ContainerState, ContainerStatus, Exit};
+use super::status::{ContainerKind, ContainerState, ContainerStatus, Exit};
 use serde_json::Value;
 
 /// Twice may be a race with another pod at the start; three ends in a row are the container's own.
@@ -70,6 +70,7 @@ impl ContainerStatus<'_> {
                 ending(format!("container {name} {CRASH_LOOP}: {reason} with exit code {code}{colon}{}", message.trim()))
             }
             _ if needs_image && self.lacks_image() => waiting(true),
+            _ if self.kind == ContainerKind::Init && self.lacks_registry() => waiting(true),
             _ => None,
         }
     }

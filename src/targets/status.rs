@@ -109,6 +109,14 @@ impl<'p> ContainerStatus<'p> {
         matches!(self.state, ContainerState::Waiting { reason: "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull", .. })
     }
 
+    /// Whether that is for want of a network, or because the registry limits pulls. The kubelet passes on its runtime's error as text.
+    pub(crate) fn lacks_registry(&self) -> bool {
+        const ERRORS: [&str; 6] =
+            ["failed to do request", "dial tcp", "i/o timeout", "TLS handshake timeout", "context deadline exceeded", "Too Many Requests"];
+        let ContainerState::Waiting { message, .. } = self.state else { return false };
+        self.lacks_image() && ERRORS.iter().any(|error| message.contains(error))
+    }
+
     fn read(status: &'p Value, kind: ContainerKind) -> Self {
         let state = &status["state"];
         let state = match Exit::read(state) {

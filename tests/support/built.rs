@@ -9,7 +9,7 @@ pub(crate) struct Built(pub(crate) String);
 impl Built {
     /// Builds an image from a Dockerfile and the files in `folder`. No registry answers at the address in its name.
     pub(crate) fn new(name: &str, dockerfile: &str, folder: &Path) -> Self {
-        let image = format!("127.0.0.1:1/shop/{name}:dev");
+        let image = format!("127.0.0.1:1/shop/{name}:latest");
         fs::write(folder.join("Dockerfile"), dockerfile).expect("written");
         let output = Command::new("docker").args(["build", "--tag", &image]).arg(folder).output().expect("docker starts");
         assert!(output.status.success(), "docker build: {}", String::from_utf8_lossy(&output.stderr));

@@ -15,6 +15,8 @@ pub const GREETED: &str = "greeted";
 const GREETING: &[u8] = b"redis-conformance\n";
 /// Longer than a connection takes within a cluster.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// As long as a network plugin may take to know a new pod.
+pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(20);
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// Greets for good.
@@ -39,6 +41,21 @@ pub(super) fn visit(address: &str) -> ExitCode {
             }
             pause(AGAIN).await;
         }
+    })
+}
+
+/// Ends once the address takes a connection, or after [`POLICY_DELAY`]: a policy may keep this pod out for good.
+pub(super) fn await_admission(host: &str, port: u16) -> ExitCode {
+    let connect = async {
+        while !matches!(at_most(TIMEOUT, "a connection", TcpStream::connect((host, port))).await, Some(Ok(_))) {
+            pause(AGAIN).await;
+        }
+    };
+    run(async {
+        if at_most(POLICY_DELAY, "network policies to admit this pod", connect).await.is_none() {
+            println!("port {port} of {host} takes no connection from this pod");
+        }
+        Ok(())
     })
 }
 

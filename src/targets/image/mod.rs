@@ -25,7 +25,9 @@ use crate::{
         image_store::{Docker, Pull, Registries},
     },
 };
+pub(crate) use canary::POLICY_DELAY;
 pub use canary::{GREETED, GREETER_PORT};
+pub(crate) use multicall::ADMISSION;
 pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::NODE_IMAGE;
 use redis::Redis;

@@ -15,6 +15,8 @@ pub const GLUTTON: &str = "__glutton";
 pub const GREETER: &str = "__greeter";
 /// The hidden argument of a pod that goes to the address after it, repeatedly.
 pub const VISITOR: &str = "__visitor";
+/// The hidden argument of an init container that waits until it reaches the host and port after it.
+pub(crate) const ADMISSION: &str = "__admission";
 /// In MiB; a machine without limits bears it.
 const FILL: usize = 256;
 
@@ -34,6 +36,9 @@ pub fn multicall() -> Option<ExitCode> {
         _ if rest.first().is_some_and(|first| first == GLUTTON) => Some(glutton()),
         _ if rest.first().is_some_and(|first| first == GREETER) => Some(canary::greet()),
         _ if rest.first().is_some_and(|first| first == VISITOR) => Some(canary::visit(rest.get(1)?.to_str()?)),
+        _ if rest.first().is_some_and(|first| first == ADMISSION) => {
+            Some(canary::await_admission(rest.get(1)?.to_str()?, rest.get(2)?.to_str()?.parse().ok()?))
+        }
         _ => None,
     }
 }

@@ -89,6 +89,9 @@ impl Scenario {
         };
         let mut outgoing = self.names.outgoing(object.json.clone(), kind.namespaced);
         if let Some(workload) = Workload::of(object) {
+            if self.cluster.given.nodes.is_some() {
+                use_imported_images(&mut outgoing.object, &workload);
+            }
             leave_out(&mut outgoing.object, &workload, absent);
         }
         applied.remove_missing_exporters(object, &mut outgoing.object);
@@ -229,6 +232,17 @@ impl Scenario {
     }
 }
 
+/// With `Always`, the default for `latest` and for no tag, the kubelet would ask a registry in place of the image that the run imported.
+fn use_imported_images(outgoing: &mut Value, workload: &Workload<'_>) {
+    for container in workload.containers() {
+        // The API server must still see a misspelt policy.
+        let may_pull = matches!(json::text(container.json, "/imagePullPolicy"), "" | "Always");
+        if may_pull && let Some(container) = outgoing.pointer_mut(&container.pointer) {
+            container["imagePullPolicy"] = "IfNotPresent".into();
+        }
+    }
+}
+
 /// Does not start what the cluster has no image of: pods of which nothing could run are not asked for, and of the others a kubelet does not
 /// try to pull repeatedly, during which it does little else.
 fn leave_out(outgoing: &mut Value, workload: &Workload<'_>, absent: &BTreeSet<String>) {
@@ -251,4 +265,23 @@ fn misnamed(object: &Object) -> Option<TargetError> {
     }
     let refusal = object.refusals().into_iter().find(|refusal| refusal.pointer == "/metadata/name")?;
     Some(TargetError::Refused { key: object.key(), place: refusal.place, reason: refusal.reason })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case(Value::Null, "IfNotPresent")]
+    #[case(json!("Always"), "IfNotPresent")]
+    #[case(json!("Never"), "Never")]
+    #[case(json!("Often"), "Often")]
+    fn no_container_pulls_an_imported_image(#[case] written: Value, #[case] applied: &str) {
+        let containers = json!([{ "name": "redis", "image": "redis", "imagePullPolicy": written }]);
+        let mut pod = json!({ "apiVersion": "v1", "kind": "Pod", "spec": { "initContainers": containers, "containers": containers } });
+        let object = Object::made(pod.clone(), Place::default());
+        use_imported_images(&mut pod, &Workload::of(&object).expect("a workload"));
+        assert_eq!(pod["spec"]["initContainers"][0]["imagePullPolicy"], applied);
+        assert_eq!(pod["spec"]["containers"][0]["imagePullPolicy"], applied);
+    }
 }

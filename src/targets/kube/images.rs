@@ -8,11 +8,11 @@ use super::{
 };
 use crate::{
     base::wait::Look,
-    manifest::{Object, Place},
+    manifest::{ImageRef, Object, Place},
     targets::{
-        TargetError,
+        Capability, TargetError, Unsupported,
         image::{Programs, is_without_registries},
-        status::{ContainerState, ContainerStatus},
+        status::{ContainerState, ContainerStatus, container_spec},
     },
 };
 use serde_json::{Value, json};
@@ -53,6 +53,10 @@ impl Cluster {
                 "the example server {server} runs on a cluster only if this machine runs Linux; use `--target docker`"
             )));
         }
+        // An archive cannot carry a digest as its name, so the nodes must pull it.
+        if stand_in.is_none() && ImageRef::parse(image).digest.is_some() {
+            return Ok(self.try_image(image, policy).await?.map(|()| None));
+        }
         let brought = self.source.bring(image, stand_in).await.map_err(failed)?;
         // On a cluster, no other version of Redis stands in.
         if brought.is_err()
@@ -89,6 +93,14 @@ impl Cluster {
     }
 }
 
+/// The first image of a pod whose registry the node does not reach. An operator or a procedure may name one that the run did not import.
+pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
+    let status = ContainerStatus::all(pod).find(ContainerStatus::lacks_registry)?;
+    let image = container_spec(pod, status.name)?["image"].as_str()?;
+    let reason = format!("the cluster cannot reach its registry: {}", status.state);
+    Some(Unsupported { capability: Capability::Program(image.into()), reason })
+}
+
 /// What the kubelet says to a container whose program is in no image.
 fn judge(pod: &Value) -> Look<Result<(), String>> {
     if let Some(reason) = without_image(pod) {
@@ -105,6 +117,19 @@ fn judge(pod: &Value) -> Look<Result<(), String>> {
 mod tests {
     use super::*;
     use rstest::rstest;
+
+    #[rstest]
+    #[case("ErrImagePull", "failed to do request: dial tcp: lookup registry.example: no such host", true)]
+    #[case("ImagePullBackOff", "Back-off pulling image: ErrImagePull: net/http: TLS handshake timeout", true)]
+    #[case("ErrImagePull", "registry.example/tool:9: not found", false)]
+    #[case("CreateContainerError", "dial tcp: i/o timeout", false)]
+    fn a_pull_without_a_network_ends_the_wait_and_gives_no_verdict(#[case] reason: &str, #[case] message: &str, #[case] expected: bool) {
+        let status = json!({ "name": "init", "state": { "waiting": { "reason": reason, "message": message } } });
+        let spec = json!({ "initContainers": [{ "name": "init", "image": "tool" }] });
+        let pod = json!({ "spec": spec, "status": { "initContainerStatuses": [status] } });
+        assert_eq!(out_of_reach(&pod).is_some(), expected);
+        assert_eq!(crate::targets::permanent_obstacle(&pod, "redis", 2).is_some_and(|obstacle| obstacle.missing), expected);
+    }
 
     #[rstest]
     #[case::pulled_and_without_that_program("waiting", "RunContainerError", Some(true))]

@@ -4,6 +4,7 @@ use super::{
     access::Access,
     cluster::Cluster,
     error::{broken, kept, refused},
+    images::out_of_reach,
     journal::{Debt, Healing},
     kinds::Kind,
     names::Names,
@@ -153,6 +154,21 @@ impl Target for Scenario {
             Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
         Ok(found.map_err(lacks)?)
+    }
+
+    async fn limit_hit(&self) -> Option<Unsupported> {
+        match self.list("Pod", None).await {
+            Ok(pods) => pods.iter().find_map(out_of_reach),
+            Err(error) => {
+                tracing::warn!(%error, "the pods cannot be checked for failed pulls");
+                None
+            }
+        }
+    }
+
+    fn has_late_policies(&self) -> bool {
+        // Only a cluster of ours is known to have the client image of this build, which waits for them.
+        self.cluster.given.nodes.is_some()
     }
 
     async fn room(&self) -> Result<u64, TargetError> {

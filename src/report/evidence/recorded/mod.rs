@@ -400,6 +400,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    fn has_late_policies(&self) -> bool {
+        self.inner.has_late_policies()
+    }
+
     async fn limit_hit(&self) -> Option<crate::targets::Unsupported> {
         self.inner.limit_hit().await
     }

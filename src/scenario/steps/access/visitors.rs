@@ -2,6 +2,7 @@
 
 use super::ingress::Attempt;
 use crate::{
+    base::wait::pause,
     manifest::{
         Index, Place, Workload,
         network_policy::{Pod, not_evaluated},
@@ -18,8 +19,8 @@ use crate::{
         traffic::{Answer, Client, Endpoint, Limits, was_not_sent},
     },
     targets::{
-        Capability, ContainerRef,
-        image::{CLIENT_IMAGE, GREETER, GREETER_PORT},
+        Capability, ContainerRef, Target,
+        image::{CLIENT_IMAGE, GREETER, GREETER_PORT, POLICY_DELAY},
     },
 };
 use cucumber::{gherkin, then};
@@ -35,8 +36,8 @@ use std::{
 
 /// What a policy forbids gets no answer at all: a connection that is not there by then is not let through.
 const ASKED: Limits = Limits { connect_ms: 1500, answer_ms: 1500 };
-/// As long as a network plugin may take to know a new pod.
-const LEARNED: Duration = Duration::from_secs(20);
+/// A policy that rejects a connection does so at once, so attempts need a pause.
+const RETRY: Duration = Duration::from_millis(200);
 /// Any user but root.
 const NOBODY: u32 = 65534;
 
@@ -121,12 +122,23 @@ async fn require_standard_policies(stage: &Stage, peers: impl IntoIterator<Item 
     unknown.map_or(Ok(()), |policy| Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()])))
 }
 
-/// The reply, or why no connection opened. An error reply counts as reached.
-async fn reaches(client: &Client, host: &str, port: u16) -> Step<Result<String, String>> {
-    let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
-    Ok(match &reply.answer {
-        Answer::Refused(why) if was_not_sent(why) => Err(why.clone()),
-        _ => Ok(reply.to_string()),
+/// The reply, or why no connection opened in any attempt before `until`. An error reply counts as reached.
+async fn reaches(client: &Client, host: &str, port: u16, until: Instant) -> Step<Result<String, String>> {
+    loop {
+        let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
+        match &reply.answer {
+            Answer::Refused(why) if was_not_sent(why) && Instant::now() < until => pause(RETRY).await,
+            Answer::Refused(why) if was_not_sent(why) => return Ok(Err(why.clone())),
+            _ => return Ok(Ok(reply.to_string())),
+        }
+    }
+}
+
+/// The same for one attempt from a container of Redis. A policy may drop the packets, or reject them as that of k3s does.
+async fn reaches_from(target: &dyn Target, from: &ContainerRef, to: &Endpoint) -> Step<Result<String, String>> {
+    Ok(match ping_from(target, from, to).await? {
+        Canary::Heard(output) if !output.contains("Could not connect to ") => Ok(output),
+        Canary::Heard(why) | Canary::Lost(why) => Err(why),
     })
 }
 
@@ -173,19 +185,14 @@ impl World {
             }
         }
         // Rules may learn of a new pod late; who is let in at last is let in.
-        let until = Instant::now() + LEARNED;
+        let until = Instant::now() + POLICY_DELAY;
         let (set, object, mut failures) = (self.stage.set()?, self.stage.redis_object()?, Vec::new());
         let redis = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
         let index = Index::of(&set);
         for Connection { from, port, allowed } in may.iter().chain(&may_not) {
             let visitor = &visitors[from];
-            let found = try_join_all(members.iter().map(|member| async move {
-                let mut found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
-                while *allowed && found.is_err() && Instant::now() < until {
-                    found = reaches(&visitor.client, &member.endpoint.host, *port).await?;
-                }
-                Ok::<_, Failure>(found)
-            }));
+            let until = if *allowed { until } else { Instant::now() };
+            let found = try_join_all(members.iter().map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)));
             let wrong: Vec<_> = members.iter().zip(found.await?).filter(|(_, found)| found.is_ok() != *allowed).collect();
             let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
             let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -214,16 +221,16 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     let (target, members, place) = (world.stage.target().await?, world.every_redis().await?, world.stage.place_of_policy("/spec/egress"));
     // Somebody must reach it, or silence would prove nothing.
     let client = world.client().await?;
-    if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT).await? {
+    if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT, Instant::now() + POLICY_DELAY).await? {
         return Err(Failure::broken(format!("{} answers no connection: {why}", visitor.container.pod)));
     }
     let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
     let mut failures = Vec::new();
     for (member, other) in members.iter().zip(members.iter().cycle().skip(1)) {
-        if let Canary::Lost(why) = ping_from(target.as_ref(), &member.container, &other.endpoint).await? {
+        if let Err(why) = reaches_from(target.as_ref(), &member.container, &other.endpoint).await? {
             return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
         }
-        if let Canary::Heard(reply) = ping_from(target.as_ref(), &member.container, &greeter).await? {
+        if let Ok(reply) = reaches_from(target.as_ref(), &member.container, &greeter).await? {
             failures.push(Failure::violated(format!("{} reaches {peer} ({reply})", member.name)).pointing_to(place.clone()));
         }
     }

@@ -1,5 +1,6 @@
 //! Runs a Job, a CronJob or a one-shot Compose service once, and reads its exit code and its log.
 
+use super::late_policies;
 use crate::{
     base::wait::{Look, Until},
     manifest::{ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer},
@@ -71,6 +72,13 @@ pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -
     stage.also_applied(&applied);
     stage.has_a_program(&key, &key.name)?;
     job.stand_ins = applied.stand_ins;
+    let has_late_policies = target.has_late_policies() && set.of_kind("NetworkPolicy").next().is_some();
+    if has_late_policies
+        && let Some(run) = &world.engine.run
+        && let Some((master, _)) = run.view().masters().find(|(master, _)| !run.is_held(master))
+    {
+        late_policies::add(&mut job.template, &run.deployment.endpoint(master)?);
+    }
     Ok(job)
 }
 
@@ -102,6 +110,7 @@ impl Job {
     pub(in crate::scenario::steps) async fn run(&self, target: &dyn Target) -> Step<(i32, String)> {
         let job = self.instance();
         target.apply(std::slice::from_ref(&job)).await?;
+        late_policies::wait(target, &job).await?;
         let (pods, mut log) = (self.await_end(target, &job.key()).await?, String::new());
         let failed = pods.iter().find_map(|pod| Some((pod, failed_container(pod)?)));
         let main = pods.iter().flat_map(|pod| ContainerStatus::all(pod).map(move |status| (pod, status)));

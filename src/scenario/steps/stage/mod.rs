@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(super) mod crash;
 pub(crate) mod invented;
 pub(super) mod jobs;
+mod late_policies;
 pub(crate) mod live;
 pub(super) mod names;
 pub(super) mod obstacles;

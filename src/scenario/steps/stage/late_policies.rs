@@ -1,0 +1,53 @@
+//! Holds a job back until network policies know its pod. A second attempt would not help: its pod is new again.
+
+use super::live::{describe, pods_of};
+use crate::{
+    base::wait::{Look, Until},
+    manifest::{Object, ObjectKey, json::list},
+    scenario::steps::{Failure, Step},
+    survival::traffic::Endpoint,
+    targets::{
+        Target,
+        image::{ADMISSION, CLIENT_IMAGE, POLICY_DELAY},
+        status::ContainerStatus,
+    },
+};
+use serde_json::json;
+use std::time::Duration;
+
+const CONTAINER: &str = "redis-conformance-admission";
+/// How long a pod may take to be scheduled and to get its volumes.
+const START: Duration = Duration::from_mins(2);
+
+/// Gives the Job a first init container that waits until it reaches Redis.
+pub(super) fn add(job: &mut Object, redis: &Endpoint) {
+    let pod = &mut job.json["spec"]["template"]["spec"];
+    // A quota or a Pod Security level that admits the job must admit this container too.
+    let container = json!({
+        "name": CONTAINER, "image": CLIENT_IMAGE, "args": [ADMISSION, redis.host, redis.port.to_string()],
+        "resources": pod.pointer("/containers/0/resources").unwrap_or(&json!({})),
+        "securityContext": {
+            "runAsNonRoot": true, "runAsUser": 65534, "allowPrivilegeEscalation": false,
+            "capabilities": { "drop": ["ALL"] }, "seccompProfile": { "type": "RuntimeDefault" },
+        },
+    });
+    pod["initContainers"] = [&[container], list(pod, "/initContainers")].concat().into();
+}
+
+/// Returns when that container has ended, so that its time does not count for the job's deadline. A Job without one returns at once.
+pub(super) async fn wait(target: &dyn Target, job: &Object) -> Step {
+    if job.json["spec"]["template"]["spec"]["initContainers"][0]["name"] != CONTAINER {
+        return Ok(());
+    }
+    let key = job.key();
+    Until::within(START + POLICY_DELAY).on(target.changes()).met(format!("{key} to start"), || poll(target, &key)).await
+}
+
+async fn poll(target: &dyn Target, job: &ObjectKey) -> Step<Look<()>> {
+    let pods = pods_of(target, job).await?;
+    match pods.iter().find_map(|pod| ContainerStatus::of(pod, CONTAINER).exit()) {
+        Some(exit) if exit.code == 0 => Ok(Look::Ready(())),
+        Some(exit) => Err(Failure::broken(format!("the run's init container in {job} failed: {} {}", exit.reason, exit.message))),
+        None => Ok(Look::NotYet(describe(&pods, &target.list("Event", Some(&job.namespace)).await?, job))),
+    }
+}
