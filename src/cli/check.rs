@@ -14,7 +14,7 @@ use crate::{
         Index, ManifestError, ManifestSet, Object, Untested,
         applications::Applications,
         compose::{Development, Names, is_for_development},
-        inventory::{Candidate, Deployment, Kind, OnBuildError},
+        inventory::{Candidate, Deployment, Inventory, Kind, OnBuildError},
         normal, partly_unknown,
         roles::Redis,
         unknowable,
@@ -85,43 +85,25 @@ impl Check {
         let config = Config { all_findings: self.all_findings, ..arguments.config()? };
         self.reports.iter().try_for_each(ReportFile::check)?;
         let inventory = inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
-        let mut predicted =
-            Predicted { strict: self.strict, verbose: self.verbose, without_redis: inventory.without_redis, ..Predicted::default() };
-        predicted.remarks = inventory.remarks;
+        let mut predicted = Predicted { strict: self.strict, verbose: self.verbose, ..Predicted::default() };
         let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
         let paths = self.paths.iter().map(|path| path.display().to_string());
         let words: Vec<String> = paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
         predicted.verify = command_line(["verify"].into_iter().chain(words.iter().map(String::as_str)));
         // The terminal only counts the hints.
-        let mut checker =
-            Checker { config: &config, quotes_hints: self.format != "text" || !self.reports.is_empty(), predicted, readers: Vec::new() };
-        // In a cluster, another deployment may bring the Redis.
-        let is_alone = inventory.deployments.iter().all(|deployment| deployment.candidate.kind == Kind::Compose);
-        // Compose files of one folder share their project and its network.
-        let projects = inventory.deployments.iter().filter(|deployment| deployment.candidate.kind == Kind::Compose);
-        let folder = |file: &Path| normal(&file.with_file_name(""));
-        let folders: BTreeSet<PathBuf> = projects.map(|project| folder(project.candidate.path())).collect();
-        let is_apart = |set: &&ManifestSet| {
-            if is_of_compose(set) { set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file))) } else { is_alone }
-        };
-        inventory.deployments.into_iter().try_for_each(|deployment| checker.check(deployment))?;
-        inventory.others.iter().filter(is_apart).for_each(|set| checker.check_clients(set));
-        let Checker { mut predicted, readers, .. } = checker;
-        rules::try_advice(
-            &readers,
-            &config,
-            predicted.findings.iter_mut().map(|reported| (reported.system.as_str(), &mut reported.finding)),
-        );
-        // The program is about to exit, which frees them faster.
-        readers.into_iter().for_each(|reader| std::mem::forget((reader.set, reader.roles, reader.applications)));
-        predicted.findings.sort_by_key(|reported| rules::priority(&reported.finding));
-        (predicted.hints, predicted.findings) = predicted.findings.into_iter().partition(|reported| reported.finding.is_hint);
+        let quotes_hints = self.format != "text" || !self.reports.is_empty();
+        let predicted = Checker { config: &config, quotes_hints, predicted, readers: Vec::new() }.check_all(inventory)?;
         for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&predicted, &Style::of(&io::stdout(), arguments.color)))?;
         }
         self.reports.iter().try_for_each(|report| report.write(&predicted))?;
         Ok(predicted.exit().exit)
     }
+}
+
+/// What `check` predicts for these deployments with its default flags.
+pub(super) fn predict(inventory: Inventory, config: &Config) -> Result<Predicted, Problem> {
+    Checker { config, quotes_hints: false, predicted: Predicted::default(), readers: Vec::new() }.check_all(inventory)
 }
 
 fn is_of_compose(set: &ManifestSet) -> bool {
@@ -137,6 +119,33 @@ struct Checker<'c> {
 }
 
 impl Checker<'_> {
+    fn check_all(mut self, inventory: Inventory) -> Result<Predicted, Problem> {
+        self.predicted.without_redis = inventory.without_redis;
+        self.predicted.remarks = inventory.remarks;
+        // In a cluster, another deployment may bring the Redis.
+        let is_alone = inventory.deployments.iter().all(|deployment| deployment.candidate.kind == Kind::Compose);
+        // Compose files of one folder share their project and its network.
+        let projects = inventory.deployments.iter().filter(|deployment| deployment.candidate.kind == Kind::Compose);
+        let folder = |file: &Path| normal(&file.with_file_name(""));
+        let folders: BTreeSet<PathBuf> = projects.map(|project| folder(project.candidate.path())).collect();
+        let is_apart = |set: &&ManifestSet| {
+            if is_of_compose(set) { set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file))) } else { is_alone }
+        };
+        inventory.deployments.into_iter().try_for_each(|deployment| self.check(deployment))?;
+        inventory.others.iter().filter(is_apart).for_each(|set| self.check_clients(set));
+        let Self { config, mut predicted, readers, .. } = self;
+        rules::try_advice(
+            &readers,
+            config,
+            predicted.findings.iter_mut().map(|reported| (reported.system.as_str(), &mut reported.finding)),
+        );
+        // The program is about to exit, which frees them faster.
+        readers.into_iter().for_each(|reader| std::mem::forget((reader.set, reader.roles, reader.applications)));
+        predicted.findings.sort_by_key(|reported| rules::priority(&reported.finding));
+        (predicted.hints, predicted.findings) = predicted.findings.into_iter().partition(|reported| reported.finding.is_hint);
+        Ok(predicted)
+    }
+
     fn check(&mut self, deployment: Deployment) -> Result<(), Problem> {
         let (config, mut listed, mut redactor) = (self.config, Listed::of(&deployment), Redactor::default());
         let Deployment { name: system, candidate, loaded, roles, same, .. } = deployment;

@@ -30,7 +30,7 @@ Examples:
   redis-conformance fix path/to/k8s --require container-killed --write")]
 pub(super) struct Fix {
     #[command(flatten)]
-    what: What,
+    pub(super) what: What,
 
     /// Try only this event, as with `verify`. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice(), hide_possible_values = true)]

@@ -43,7 +43,7 @@ pub(super) struct Gate {
     staged: bool,
 
     #[command(flatten)]
-    what: What,
+    pub(super) what: What,
 
     /// Compare only this event, such as pod-deleted. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]

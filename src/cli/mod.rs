@@ -37,6 +37,7 @@ mod steps;
 mod target;
 mod verify;
 mod what;
+mod without_pods;
 
 use crate::{
     base::build,
@@ -176,7 +177,15 @@ impl Arguments {
             Command::Completions(completions) => completions.run().map(|()| Exit::Conformant.into()),
             Command::Man => completions::manual().map(|()| Exit::Conformant.into()),
         };
-        done.unwrap_or_else(|problem| self.fail(&problem).into())
+        match done {
+            Ok(code) => code,
+            Err(problem) => {
+                if self.fail(&problem) == Exit::Unusable {
+                    without_pods::explain(self);
+                }
+                problem.exit.into()
+            }
+        }
     }
 
     /// On this machine it is done in the node, elsewhere here.

@@ -9,7 +9,7 @@ use super::{
     what::What,
 };
 use crate::{
-    base::time::rfc3339,
+    base::{host::pods::POLLED_LIMITS, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
     report::{
@@ -241,7 +241,7 @@ impl Session {
             return if replacement.pull_failed { RemarkKind::FailedPull { image: replacement.image } } else { RemarkKind::StandIn };
         }
         let is_of_runtime = self.subjects.all.iter().flat_map(|subject| subject.other_runtimes()).any(|text| shown(&text) == remark);
-        if is_of_runtime { RemarkKind::StandIn } else { RemarkKind::Note }
+        if is_of_runtime || remark == POLLED_LIMITS { RemarkKind::StandIn } else { RemarkKind::Note }
     }
 
     /// The run with all that a report says of it.

@@ -43,7 +43,7 @@ pub use kept::{Stay, Staying, Way, staying_text};
 pub(crate) use listed::{LIST_FORMATS, Listed, Listing, same_redis};
 pub use mutants::{mutation_json, mutation_text};
 pub(crate) use mutants::{mutation_run_json, mutation_run_text};
-pub(crate) use predicted::{PREDICTED_FORMATS, Predicted};
+pub(crate) use predicted::{PREDICTED_FORMATS, Predicted, predictions};
 pub use progress::{Progress, Screen, show};
 pub(crate) use pulls::size;
 pub use recording::Recording;

@@ -101,7 +101,8 @@ fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> S
     out
 }
 
-fn text(predicted: &Predicted, style: &Style) -> String {
+/// The report for a terminal, without the line that has the exit code.
+pub(crate) fn predictions(predicted: &Predicted, style: &Style) -> String {
     let (faults, has_several) = (shared::group(&predicted.findings), predicted.deployments.len() > 1);
     let mut out: String = faults.iter().enumerate().map(|(index, fault)| diagnostic::text(&[index], fault, has_several, style)).collect();
     if !predicted.deployments.is_empty() {
@@ -112,6 +113,11 @@ fn text(predicted: &Predicted, style: &Style) -> String {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         out.extend(remarks::short(&predicted.distinct_remarks(), predicted.verbose).iter().map(|remark| format!("  {}\n", inert(remark))));
     }
+    out
+}
+
+fn text(predicted: &Predicted, style: &Style) -> String {
+    let out = predictions(predicted, style);
     let Ending { exit, reason } = predicted.exit();
     let has_redis = predicted.deployments.iter().any(|deployment| !deployment.redis.is_empty());
     let offer = if has_redis { format!("; to test it, run: {}", inert(&predicted.verify)) } else { String::new() };

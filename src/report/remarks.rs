@@ -1,12 +1,12 @@
 //! Chooses the remarks that a short report shows.
 
 use super::style::plural;
-use crate::manifest::SECOND_DOCUMENT;
+use crate::{base::host::pods::POLLED_LIMITS, manifest::SECOND_DOCUMENT};
 
 pub(super) const SAME: &str = "stands for the same Redis in";
 
 /// A remark with one of these says that what ran is not all that the manifests name.
-const SUBSTITUTES: [&str; 9] = [
+const SUBSTITUTES: [&str; 10] = [
     " and renders none",
     " in its place",
     " in the place of ",
@@ -14,6 +14,7 @@ const SUBSTITUTES: [&str; 9] = [
     "stand-in",
     " ran with 1 of its ",
     "Docker was skipped",
+    POLLED_LIMITS,
     SAME,
     SECOND_DOCUMENT,
 ];

@@ -97,6 +97,11 @@ pub mod node {
         Ok(0)
     }
 
+    /// The folder for temporary files.
+    pub(crate) fn folder_of_runs() -> Result<PathBuf, String> {
+        Ok(std::env::temp_dir())
+    }
+
     /// No run leaves anything here.
     #[must_use]
     pub fn list_stale() -> Vec<PathBuf> {

@@ -379,7 +379,7 @@ pub trait Target: Send + Sync {
         Err(capacity::no_room())
     }
 
-    /// From now on a container that exceeds its memory limit is killed, even if only polling can show that.
+    /// Fails unless a container that exceeds its memory limit is killed, even if only polling can show that.
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
         self.capability(Capability::MemoryLimit).await
     }

@@ -19,6 +19,7 @@ mod installed;
 mod keep;
 mod logins;
 mod long_promises;
+mod machines;
 mod manifest_load;
 mod manifest_mutations;
 mod manifest_roles;

@@ -9,8 +9,13 @@ const APPARMOR_RESTRICTS: &str = "kernel.apparmor_restrict_unprivileged_userns";
 const UNPRIVILEGED_CLONE: &str = "kernel.unprivileged_userns_clone";
 pub(super) const MAX_NAMESPACES: &str = "user.max_user_namespaces";
 
-/// How to get a cgroup in which memory can be limited.
-pub(crate) const DELEGATE: &str = "run as root, or in a delegated cgroup: `systemd-run --user --scope -p Delegate=yes redis-conformance …`";
+/// What a report says, once, if containers with a memory limit ran without a cgroup.
+pub(crate) const POLLED_LIMITS: &str =
+    "Memory limits were only polled, which misses short peaks: this run has no cgroup. `redis-conformance doctor` shows the fix.";
+
+/// A cgroup passes its controllers on only if it has no processes of its own.
+const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top cgroup:\n  \
+    (cd /sys/fs/cgroup; mkdir -p job; xargs -rn1 <cgroup.procs >job/cgroup.procs; echo +memory >cgroup.subtree_control)";
 
 /// What this program found when it entered its namespaces as a run does.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
@@ -52,7 +57,7 @@ pub(crate) const MEMORY_LIMITS: Check = Check {
     purpose: "a container that exceeds its memory limit is killed (capability memory-limit)",
     run: |host| match host.trial() {
         Some(Trial::Entered { no_memory_limits: None, .. }) => Status::Works("a cgroup with a limit can be created".into()),
-        Some(Trial::Entered { no_memory_limits: Some(reason), .. }) => Status::fails(reason, DELEGATE),
+        Some(Trial::Entered { no_memory_limits: Some(reason), .. }) => Status::fails(reason, cgroup_remedy(host)),
         _ => Status::Unknown("not tried without namespaces".into()),
     },
 };
@@ -64,8 +69,52 @@ fn uid_range(host: &dyn Host) -> Status {
     };
     match (found, host.trial()) {
         (Err(failure), _) => Status::Fails(failure),
-        (Ok(_), Some(Trial::Entered { no_other_users: Some(reason), .. })) => Status::fails(reason, "add `--target docker`"),
+        (Ok(_), Some(Trial::Entered { no_other_users: Some(reason), .. })) => {
+            let remedy = users_remedy(host);
+            Status::fails(reason.trim_end_matches(&format!("; {remedy}")), remedy)
+        }
         (Ok(range), _) => Status::Works(range),
+    }
+}
+
+fn is_container(host: &dyn Host) -> bool {
+    is_pod(host) || ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| host.read(mark).is_some())
+}
+
+fn is_pod(host: &dyn Host) -> bool {
+    host.variable("KUBERNETES_SERVICE_HOST").is_some()
+}
+
+fn is_root(host: &dyn Host) -> bool {
+    host.user().0 == 0
+}
+
+fn privileged_remedy(host: &dyn Host) -> &'static str {
+    if is_pod(host) { "give this container `securityContext: {privileged: true}`" } else { "start this container with `--privileged`" }
+}
+
+/// What to do if the user has a uid range and cannot use it. In a container, a setuid `newuidmap` lacks `CAP_SYS_ADMIN`.
+pub(crate) fn users_remedy(host: &dyn Host) -> &'static str {
+    if is_root(host) {
+        "give this container or user namespace 65536 user ids"
+    } else if is_container(host) {
+        "run it with `sudo -E`, or start this container with the capability SYS_ADMIN"
+    } else {
+        "run it with `sudo -E`, or add `--target docker`"
+    }
+}
+
+/// How to get a cgroup in which memory can be limited.
+fn cgroup_remedy(host: &dyn Host) -> String {
+    let is_writable = host.read("/proc/self/mounts").is_some_and(|mounts| mounts.contains(" /sys/fs/cgroup cgroup2 rw"));
+    // The machine's own top cgroup has no such file.
+    let is_namespace = host.read("/sys/fs/cgroup/cgroup.type").is_some();
+    match (is_root(host), is_container(host)) {
+        (true, _) if is_writable && is_namespace => EMPTY_TOP_CGROUP.into(),
+        (true, true) => privileged_remedy(host).into(),
+        (true, false) => "mount /sys/fs/cgroup writable, with the memory controller; a container must be privileged".into(),
+        (false, true) => format!("{}, and run it with `sudo -E`", privileged_remedy(host)),
+        (false, false) => "run as root, or in a delegated cgroup: `systemd-run --user --scope -p Delegate=yes redis-conformance …`".into(),
     }
 }
 
@@ -75,8 +124,11 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
     let is_switched_off = host.sysctl(UNPRIVILEGED_CLONE) == Some(0);
     if host.sysctl(MAX_NAMESPACES) == Some(0) {
         format!("run `sudo sysctl -w {MAX_NAMESPACES}=15000`")
-    } else if ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| host.read(mark).is_some()) {
-        let capability = if is_restricted || is_switched_off { " --cap-add SYS_ADMIN" } else { "" };
+    } else if is_pod(host) {
+        privileged_remedy(host).into()
+    } else if is_container(host) {
+        // Without it, an ordinary user would get namespaces but no uid range.
+        let capability = if is_restricted || is_switched_off || !is_root(host) { " --cap-add SYS_ADMIN" } else { "" };
         let options = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined";
         format!("start this container with `{options}{capability}`")
     } else if is_switched_off {
@@ -86,8 +138,10 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
         format!(
             "AppArmor restricts them. Allow them for this program:\n  {profile}\nor for all programs, until the next boot:\n  sudo sysctl -w {APPARMOR_RESTRICTS}=0"
         )
+    } else if is_root(host) {
+        "if this is a container, start it as a privileged one".into()
     } else {
-        "add `--target docker`, or run as root. In a container, use `docker run --privileged`".into()
+        "add `--target docker`, or run as root. A container must be privileged".into()
     }
 }
 
@@ -132,10 +186,27 @@ mod tests {
     #[rstest]
     #[case("debian-12", "/proc/sys/kernel/unprivileged_userns_clone", "`sudo sysctl -w kernel.unprivileged_userns_clone=1`")]
     #[case("ubuntu-24.04", "/proc/sys/user/max_user_namespaces", "`sudo sysctl -w user.max_user_namespaces=15000`")]
-    #[case("debian-12", "/.dockerenv", "systempaths=unconfined`")]
+    #[case("debian-12", "/.dockerenv", "systempaths=unconfined --cap-add SYS_ADMIN`")]
     #[case("ubuntu-24.04", "/.dockerenv", "systempaths=unconfined --cap-add SYS_ADMIN`")]
     fn the_remedy_fits_what_forbids_namespaces(#[case] host: &str, #[case] file: &str, #[case] expected: &str) {
         let remedy = namespaces_remedy(&Recorded::load(host).with_file(file, "0"));
         assert!(remedy.ends_with(expected), "{remedy}");
+    }
+
+    #[test]
+    fn root_gets_the_remedy_of_its_kind_of_container() {
+        let root = || Recorded::load("debian-12").with_root();
+        let docker = root().with_file("/.dockerenv", "");
+        assert!(namespaces_remedy(&docker).ends_with("systempaths=unconfined`"));
+        assert!(cgroup_remedy(&docker).ends_with("`--privileged`"));
+
+        let mounts = "cgroup /sys/fs/cgroup cgroup2 rw,nosuid 0 0";
+        let privileged = docker.with_file("/proc/self/mounts", mounts).with_file("/sys/fs/cgroup/cgroup.type", "domain");
+        assert_eq!(cgroup_remedy(&privileged), EMPTY_TOP_CGROUP);
+
+        let mut pod = root();
+        pod.variables.insert("KUBERNETES_SERVICE_HOST".into(), "10.96.0.1".into());
+        assert!(namespaces_remedy(&pod).contains("securityContext") && cgroup_remedy(&pod).contains("securityContext"));
+        assert!(!namespaces_remedy(&root()).contains("root") && !cgroup_remedy(&root()).contains("root"));
     }
 }

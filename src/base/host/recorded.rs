@@ -36,6 +36,10 @@ impl Recorded {
         self
     }
 
+    pub(super) fn with_root(self) -> Self {
+        Self { uid: 0, user: "root".into(), ..self }
+    }
+
     /// Also installs the command's program.
     pub(crate) fn with_command(mut self, command: &str, output: &str) -> Self {
         self.installed.extend(command.split(' ').next().map(|program| Path::new("/usr/bin").join(program)));

@@ -14,6 +14,7 @@ use crate::{
     targets::{
         image::{Programs, cache, is_without_registries},
         image_store::Store,
+        local::node,
     },
 };
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
@@ -103,7 +104,10 @@ fn cores() -> Status {
 fn disk() -> Status {
     const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for volumes, --evidence for evidence";
     let free = |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
-    let temporary = std::env::temp_dir();
+    let temporary = match node::folder_of_runs() {
+        Ok(folder) => folder,
+        Err(reason) => return Status::fails(reason, REMEDY),
+    };
     match (free(&temporary), free(Path::new("."))) {
         (Ok(volumes), Ok(evidence)) if volumes >= 512 && evidence >= 64 => {
             Status::Works(format!("{volumes} MiB in {}, {evidence} MiB here", temporary.display()))

@@ -56,7 +56,7 @@ Examples:
   redis-conformance verify mcp --guarantee MCP-P5 --report junit=report.xml")]
 pub(super) struct Verify {
     #[command(flatten)]
-    what: What,
+    pub(super) what: What,
 
     /// Also test the upgrade from these older manifests: deploy them, write data, and apply the tested ones over them.
     #[arg(long, value_name = "OLD")]

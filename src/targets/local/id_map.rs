@@ -1,6 +1,6 @@
 //! Which users and groups exist in the keeper's user namespace; written by the outer process, from outside.
 
-use crate::base::host::{ThisHost, id_ranges};
+use crate::base::host::{ThisHost, id_ranges, pods::users_remedy};
 use nix::unistd::{Gid, Pid, Uid};
 use std::{fmt::Write, fs, io, process::Command};
 
@@ -47,7 +47,8 @@ fn subordinate(pid: Pid) -> Result<(), String> {
             .output()
             .map_err(|error| format!("{tool}: {error}"))?;
         if !output.status.success() {
-            return Err(format!("{tool} failed: {}; run as root, or with --target docker", String::from_utf8_lossy(&output.stderr).trim()));
+            let error = String::from_utf8_lossy(&output.stderr);
+            return Err(format!("{tool} failed ({}); {}", error.trim(), users_remedy(&ThisHost::default())));
         }
     }
     Ok(())

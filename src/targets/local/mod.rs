@@ -10,5 +10,6 @@ pub mod node;
 mod process;
 mod run_directory;
 pub mod runtime;
+mod scope;
 mod status;
 mod this_node;

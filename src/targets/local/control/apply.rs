@@ -10,6 +10,7 @@ use super::{
     users,
 };
 use crate::{
+    base::host::pods::POLLED_LIMITS,
     manifest::{Object, is_built_in},
     targets::{Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram, image::Programs, local::runtime},
 };
@@ -130,11 +131,9 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
             reason: format!("{} asks for {field}; {reason}", json::key(&object.json)),
         });
     }
-    if let Err(reason) = &facts.memory_limit {
-        let limited = list(spec, "/containers").iter().any(|container| json::has(container, "/resources/limits/memory") && runs(container));
-        if limited {
-            applied.remarks.push(format!("{} at {}: its memory limits are not enforced: {reason}", json::key(&object.json), object.place));
-        }
+    let mut containers = list(spec, "/initContainers").iter().chain(list(spec, "/containers"));
+    if facts.memory_limit.is_err() && containers.any(|container| json::has(container, "/resources/limits/memory") && runs(container)) {
+        applied.remarks.push(POLLED_LIMITS.to_owned());
     }
     Ok(())
 }

@@ -24,7 +24,6 @@ use std::{
     sync::{Arc, Mutex, atomic::AtomicBool},
 };
 use tokio::{sync, sync::RwLock};
-use tokio_util::sync::CancellationToken;
 
 /// One cluster.
 pub(super) struct Cluster {
@@ -36,8 +35,6 @@ pub(super) struct Cluster {
     pub(super) gate: RwLock<()>,
     /// The links that are cut; held while the network learns of a change.
     pub(super) cuts: sync::Mutex<Cuts>,
-    /// Cancelled once memory limits are to be enforced without control groups too.
-    pub(super) polls_memory: CancellationToken,
     /// New volumes are in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
     pub(super) skip: Mutex<Skip>,
@@ -77,7 +74,6 @@ impl Cluster {
             gate: RwLock::default(),
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
-            polls_memory: CancellationToken::new(),
             resizable_volumes: AtomicBool::default(),
             skip: Mutex::default(),
             skipped_until: Mutex::default(),

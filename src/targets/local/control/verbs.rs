@@ -326,7 +326,6 @@ impl Target for LocalTarget {
     }
 
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
-        self.cluster.polls_memory.cancel();
         Ok(())
     }
 

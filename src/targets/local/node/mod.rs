@@ -13,7 +13,7 @@ use super::{
     process::{name_process, pid_of, start_of},
     run_directory::{self, RunDirectory},
     runtime::{cgroup, container, facts, syncs},
-    status,
+    scope, status,
     status::{Inherited, Stage, Status},
     this_node::{NODE, Node, Orders, WITHIN},
 };
@@ -133,6 +133,11 @@ impl Drop for Scratch {
     }
 }
 
+/// The folder in which runs keep their volumes, or why there is none.
+pub(crate) fn folder_of_runs() -> Result<PathBuf, String> {
+    run_directory::base()
+}
+
 /// Run directories whose keeper is gone.
 #[must_use]
 pub fn list_stale() -> Vec<PathBuf> {
@@ -186,6 +191,10 @@ fn with_keeper(arguments: &[OsString], base: PathBuf, sweep: bool, signals: &Sig
     }
     let mut keeper = command.spawn().map_err(start("starting the keeper"))?;
     let (mut status, mut go) = (status.started(), go.started());
+    // The keeper starts nothing before it gets its id maps.
+    if let Err(error) = scope::enter(pid_of(&keeper).map_err(start("naming the keeper"))?) {
+        tracing::warn!("the run gets no scope, so it polls memory limits: {error:#}");
+    }
     let mut failure = None;
     while let Some(line) = status::hear(&mut status).map_err(start("hearing from the keeper"))? {
         match line {

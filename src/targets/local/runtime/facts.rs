@@ -33,7 +33,7 @@ pub struct Facts {
 #[must_use]
 pub fn facts() -> &'static Facts {
     static FACTS: OnceLock<Facts> = OnceLock::new();
-    let memory_limit = || cgroup::base().map(|_| ()).map_err(|reason| format!("{reason}; {}", pods::DELEGATE));
+    let memory_limit = || cgroup::base().map(|_| ()).map_err(|reason| format!("{reason}; `redis-conformance doctor` shows the fix"));
     FACTS.get_or_init(|| Facts { run_as_user: try_user(), memory_limit: memory_limit() })
 }
 

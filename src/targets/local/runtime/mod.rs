@@ -8,6 +8,7 @@ pub(super) mod facts;
 mod join;
 mod link;
 mod log;
+mod memory;
 mod mounts;
 mod namespace;
 mod network;

@@ -302,13 +302,9 @@ impl Running {
         self.inner.memory.filter(|_| self.inner.cgroup.is_none())
     }
 
-    /// The memory of its processes that the kernel could not reclaim. Pages that a fork shares count once.
-    pub(in crate::targets::local) fn anonymous_memory(&self) -> u64 {
-        let of = |process: &ProcessInfo| {
-            let rollup = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid)).ok()?;
-            crate::targets::capacity::kibibytes(&rollup, "Pss_Anon:")
-        };
-        self.processes().iter().filter_map(of).sum()
+    /// Whether its processes have more memory than this that the kernel could not reclaim.
+    pub(in crate::targets::local) fn exceeds(&self, bytes: u64) -> bool {
+        super::memory::exceeds(self.inner.pid, bytes)
     }
 
     fn living(&self) -> Result<(), FreezeError> {

@@ -26,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 const LEAST_GRACE: Duration = Duration::from_secs(2);
 
 const MEMORY_POLL: Duration = Duration::from_millis(50);
+/// So long after its start a container is polled more often, because an init container may end within one interval.
+const YOUNG: Duration = Duration::from_millis(500);
 
 impl Worker {
     /// Runs a container until its end, or its pod's, by the pod's restart policy.
@@ -146,13 +148,14 @@ impl Worker {
     /// Resolves when a container without a control group is above its limit in two polls, since a fork can distort one.
     async fn exceeds_memory_limit(&self, running: &Running) {
         let Some(limit) = running.unenforced_memory_limit() else { return std::future::pending().await };
-        self.cluster.polls_memory.cancelled().await;
+        let began = Instant::now();
         let mut above = 0;
         while above < 2 {
-            pause(if above == 0 { MEMORY_POLL } else { MEMORY_POLL / 10 }).await;
+            let is_urgent = above > 0 || began.elapsed() < YOUNG;
+            pause(if is_urgent { MEMORY_POLL / 10 } else { MEMORY_POLL }).await;
             let running = running.clone();
-            let used = tokio::task::spawn_blocking(move || running.anonymous_memory()).await;
-            above = if used.is_ok_and(|used| used > limit) { above + 1 } else { 0 };
+            let exceeds = tokio::task::spawn_blocking(move || running.exceeds(limit)).await;
+            above = if matches!(exceeds, Ok(true)) { above + 1 } else { 0 };
         }
     }
 

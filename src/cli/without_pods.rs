@@ -1,0 +1,50 @@
+//! What a command still tells the user on a machine that cannot run pods: the predictions of `check`.
+
+use super::{Arguments, Command, Problem, check::predict, list::runtime, output::print_error, target, what::What};
+use crate::{
+    config_file::Config,
+    manifest::inventory::{Inventory, OnBuildError},
+    report::{Style, predictions},
+    scenario::selection::{Selection, problem_of},
+};
+use std::path::PathBuf;
+
+/// Call it after a command has failed. It prints to standard error, because standard output is for the report of a run.
+pub(super) fn explain(arguments: &Arguments) {
+    let (what, may_read) = match &arguments.command {
+        Command::Verify(verify) if verify.request.is_none() => (verify.what.clone(), true),
+        Command::Fix(fix) => (fix.what.or_here(&Config::default()), true),
+        // `check` trusts the files that it reads, which `gate` must not.
+        Command::Gate(gate) => (gate.what.clone(), false),
+        Command::Demo(demo) => (demo.what(), false),
+        _ => return,
+    };
+    if what.place.target != "local" || target::check(&what.place).is_ok() {
+        return;
+    }
+    print_error("\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from the files.");
+    if may_read && let Err(problem) = print_predictions(arguments, &what) {
+        print_error(&problem.describe());
+    }
+}
+
+fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> {
+    let config = arguments.config()?;
+    let all = Selection { old: None, ..what.or_here(&config).selection() };
+    let (systems, others): (Vec<_>, Vec<_>) = all.names(&config)?.into_iter().partition(|name| config.systems.own.contains_key(name));
+    let without_names = Selection { names: Vec::new(), ..all.clone() };
+    let mut selections: Vec<_> = systems.iter().map(|name| without_names.of_system(name, &config)).collect();
+    if !others.is_empty() {
+        selections.push(Selection { names: others, ..all });
+    }
+    for selection in selections {
+        let paths: Vec<PathBuf> = selection.manifests().collect();
+        if paths.is_empty() {
+            continue;
+        }
+        let options = selection.load_options(&config);
+        let inventory = runtime()?.block_on(Box::pin(Inventory::load(&paths, OnBuildError::RepairCopy, &options))).map_err(problem_of)?;
+        print_error(predictions(&predict(inventory, &config)?, &Style::PLAIN).trim_end());
+    }
+    Ok(())
+}

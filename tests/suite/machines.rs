@@ -1,0 +1,94 @@
+//! A limit of the machine is never the fault of the manifests, and never a pass.
+
+use rstest::rstest;
+use std::{fs, process::Command};
+
+/// Each runs the program, which is `"$@"`, on such a machine. The mount and the limits are those of new namespaces.
+const WITHOUT_CGROUP: &str = r#"[ "$(id -u)" = 0 ] || user=--map-root-user
+    exec unshare $user --mount sh -ec 'mount -t tmpfs -o ro none /sys/fs/cgroup; exec "$@"' sh "$@""#;
+const WITHOUT_NAMESPACES: &str = r#"exec unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_user_namespaces; exec "$@"' sh "$@""#;
+
+const CONFIG: (&str, &str) = ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: redis.yaml}}");
+
+/// A Redis behind a Service, with further fields for its container and its pod.
+fn redis(container: &str, pod: &str) -> String {
+    format!(
+        "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{name: redis}}
+spec:
+  selector: {{matchLabels: {{app: redis}}}}
+  template:
+    metadata: {{labels: {{app: redis}}}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7
+        {container}
+      {pod}
+---
+{{apiVersion: v1, kind: Service, metadata: {{name: redis}}, spec: {{selector: {{app: redis}}, ports: [{{port: 6379}}]}}}}
+"
+    )
+}
+
+fn feature(steps: &str) -> String {
+    format!("Feature: Shop\n@SHOP-1\nRule: It holds\nScenario: it is tried\nGiven Redis runs\n{steps}\n")
+}
+
+/// Asserts the exit code, and returns all output with single spaces between its words.
+fn run(machine: &str, files: &[(&str, &str)], arguments: &str, exit: i32) -> String {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (name, text) in files {
+        fs::write(folder.path().join(name), text).expect("written");
+    }
+    let mut command = Command::new("sh");
+    command.args(["-c", machine, "sh", env!("CARGO_BIN_EXE_redis-conformance")]).args(arguments.split(' '));
+    let output = command.current_dir(folder.path()).output().expect("sh starts");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(exit), "{text}");
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[rstest]
+#[case::enough("resources: {limits: {memory: 32Mi}}\n        readinessProbe: {exec: {command: [redis-cli, ping]}}", "", 0)]
+#[case::redis_needs_more("resources: {limits: {memory: 2Mi}}", "", 1)]
+#[case::an_init_container_needs_more(
+    "",
+    "initContainers: [{name: seed, image: 'redis:7', resources: {limits: {memory: 8Mi}}, command: [sh, -c, 'all=`seq 4000000`; sleep 9']}]",
+    1
+)]
+fn memory_limits_hold_without_a_cgroup(#[case] container: &str, #[case] pod: &str, #[case] exit: i32) {
+    let output = run(WITHOUT_CGROUP, &[("redis.yaml", &redis(container, pod))], "verify --event pod-deleted,rollout", exit);
+    assert_eq!(output.contains("OOMKilled"), exit == 1, "{output}");
+    assert_eq!(output.matches("Memory limits were only polled").count(), 1, "{output}");
+}
+
+#[rstest]
+#[case("verify .", true)]
+#[case("verify shop", true)]
+#[case("fix", true)]
+#[case("demo --tour", false)]
+fn without_namespaces_the_files_are_still_checked(#[case] arguments: &str, #[case] predicts: bool) {
+    let files = [CONFIG, ("shop.feature", &feature("Then Redis answers PING")), ("redis.yaml", &redis("args: [--apendonly, 'yes']", ""))];
+    let output = run(WITHOUT_NAMESPACES, &files, arguments, 3);
+    assert!(output.contains("no namespaces") && output.contains("Nothing was tested. `redis-conformance check`"), "{output}");
+    assert_eq!(output.matches("[misspelt-setting]").count(), usize::from(predicts), "{output}");
+}
+
+/// The local target drops packets, so a `redis-cli` that goes to a closed port stands for a policy that rejects them.
+#[rstest]
+#[case::rejected("1", 0)]
+#[case::reached("8379", 1)]
+fn a_rejected_connection_has_reached_no_pod(#[case] port: &str, #[case] exit: i32) {
+    let container =
+        "env: [{name: PATH, value: '/tools:/usr/local/bin:/usr/bin:/bin'}]\n        volumeMounts: [{name: a, mountPath: /tools}]";
+    let script = format!(r"#!/bin/sh\nexec /usr/local/bin/redis-cli `echo $* | sed s/8379/{port}/`");
+    let manifests = format!(
+        "{}---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, data: {{redis-cli: \"{script}\"}}}}",
+        redis(container, "volumes: [{name: a, configMap: {name: a, defaultMode: 365}}]")
+    );
+    let feature = feature(r#"Then no Redis pod reaches a pod in namespace "default" with the label "app: web""#);
+    let output = run(r#"exec "$@""#, &[CONFIG, ("shop.feature", &feature), ("redis.yaml", &manifests)], "verify shop", exit);
+    assert_eq!(output.contains("redis-0 reaches a pod"), exit == 1, "{output}");
+}
