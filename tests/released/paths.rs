@@ -156,16 +156,19 @@ mod target_kube_source {
     use redis_conformance::target::kube::source::{Existing, Made, Maker, Source, reach};
 }
 
+#[cfg(target_os = "linux")]
 mod target_local_control {
     use redis_conformance::target::local::control::{DISK, LOCAL_PATH, LocalOptions, LocalTarget};
 }
 
+#[cfg(target_os = "linux")]
 mod target_local_node {
     use redis_conformance::target::local::node::{
         EnterError, Scratch, dispatch, enter, inside, list_stale, run_directory, started_by_user, sweep_stale,
     };
 }
 
+#[cfg(target_os = "linux")]
 mod target_local_runtime {
     use redis_conformance::target::local::runtime::{
         Allowed, Block, CgroupVersion, ContainerSpec, Direction, ExecError, Exit, Facts, FreezeError, Isolation, Mount, Names, Network,
@@ -173,6 +176,7 @@ mod target_local_runtime {
     };
 }
 
+#[cfg(target_os = "linux")]
 mod target_local_runtime_storage {
     use redis_conformance::target::local::runtime::storage::{directory, give_to_group, memory, remove};
 }
