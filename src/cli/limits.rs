@@ -54,18 +54,21 @@ impl LimitFlags {
         [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)].into_iter().filter_map(|(flag, limit)| Some((flag, limit?)))
     }
 
+    /// The limits of one Redis.
+    pub(super) fn of(&self, system: &str, redis: &str, session: &Session, config: &Config, selected: &dyn Fn(Event) -> bool) -> Limits {
+        let entries = config.limits.iter().filter(|(path, _)| !self.no_config_limits && covers(path, session, system, redis));
+        let entries: Vec<&PathLimits> = entries.map(|(_, limits)| limits).collect();
+        let is_required = |event: Event| entries.iter().flat_map(|limits| &limits.require).any(|name| name == event.name());
+        Limits {
+            require: Event::ALL.iter().copied().filter(|&event| selected(event) && is_required(event)).collect(),
+            max_outage: self.max_outage.or(entries.iter().filter_map(|limits| limits.max_outage).min()),
+            max_loss: self.max_loss.or(entries.iter().filter_map(|limits| limits.max_loss).min()),
+        }
+    }
+
     /// Applies the limits to a finished run. The config file requires only the events that are `selected`.
     pub(super) fn enforce(&self, run: &mut Run, session: &Session, config: &Config, selected: impl Fn(Event) -> bool) {
-        run.verdict.enforce(|system, redis| {
-            let entries = config.limits.iter().filter(|(path, _)| !self.no_config_limits && covers(path, session, system, redis));
-            let entries: Vec<&PathLimits> = entries.map(|(_, limits)| limits).collect();
-            let is_required = |event: Event| entries.iter().flat_map(|limits| &limits.require).any(|name| name == event.name());
-            Limits {
-                require: Event::ALL.iter().copied().filter(|&event| selected(event) && is_required(event)).collect(),
-                max_outage: self.max_outage.or(entries.iter().filter_map(|limits| limits.max_outage).min()),
-                max_loss: self.max_loss.or(entries.iter().filter_map(|limits| limits.max_loss).min()),
-            }
-        });
+        run.verdict.enforce(|system, redis| self.of(system, redis, session, config, &selected));
         run.chosen_by.extend(self.given().flat_map(|(flag, limit)| [flag.to_owned(), format!("{limit:?}")]));
         run.chosen_by.extend(self.no_config_limits.then(|| "--no-config-limits".to_owned()));
     }

@@ -40,7 +40,7 @@ mod what;
 mod without_pods;
 
 use crate::{
-    base::build,
+    base::{build, open_files},
     config_file::Config,
     report::{ColorWhen, Style},
     scenario::{
@@ -119,6 +119,7 @@ pub fn main() -> ExitCode {
         return code;
     }
     logging();
+    open_files::raise();
     panics::caught(|| parse(env::args_os()).map_or_else(ExitCode::from, |arguments| arguments.outside())).unwrap_or(Exit::Bug.into())
 }
 

@@ -20,11 +20,11 @@ use crate::{
     scenario::{
         case::{Case, Demand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
-        run::{Executor, Keeping, Kept, OnResult, Runner, hiding_definitions, mark_untried},
+        run::{Executor, Keeping, Kept, LimitsOf, OnResult, Runner, hiding_definitions, mark_untried},
         selection::Subjects,
         steps::own::rust_steps,
     },
-    verdicts::{ScenarioResult, Verdict},
+    verdicts::{Limits, ScenarioResult, Verdict},
 };
 use anyhow::Context as _;
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
@@ -184,11 +184,17 @@ impl Session {
 
     /// Tries the cases, and gives their results in the same order.
     pub(super) fn try_cases(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.try_cases_reporting(purpose, cases, &mut |_, _| {})
+        self.try_cases_reporting(purpose, cases, &|_, _| Limits::default(), &mut |_, _| {})
     }
 
     /// The same, and passes each result to `finished` as it comes. It must not call [`Self::wait_for`].
-    pub(super) fn try_cases_reporting(&self, purpose: Purpose, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
+    pub(super) fn try_cases_reporting(
+        &self,
+        purpose: Purpose,
+        cases: &[Case],
+        limits: LimitsOf<'_>,
+        finished: OnResult<'_>,
+    ) -> Vec<ScenarioResult> {
         if self.subjects.all.is_empty() {
             return Vec::new();
         }
@@ -199,7 +205,7 @@ impl Session {
         let selected = cases.iter().map(name).collect();
         let started = Event::RunStarted { run_id: self.id.clone(), purpose, selected, jobs: self.runner.jobs };
         send(&self.runner.events, started);
-        let mut results = LocalSet::new().block_on(&self.runtime, self.runner.run_reporting(cases, finished));
+        let mut results = LocalSet::new().block_on(&self.runtime, self.runner.run_reporting(cases, limits, finished));
         // A side check can kill a mutant.
         if purpose == Purpose::Verify {
             mark_untried(cases, &mut results);

@@ -12,13 +12,14 @@ use crate::{
         run::{Runner, Trial},
         steps::World,
     },
+    verdicts::Limits,
 };
 use std::path::PathBuf;
 
 impl Runner {
     /// Runs all cases, and gives their results in the order of the cases. It must be polled on one thread.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.run_reporting(cases, &mut |_, _| {}).await.into_iter().map(Into::into).collect()
+        self.run_reporting(cases, &|_, _| Limits::default(), &mut |_, _| {}).await.into_iter().map(Into::into).collect()
     }
 }
 

@@ -15,6 +15,17 @@ pub(crate) struct Limits {
     pub(crate) max_loss: Option<Duration>,
 }
 
+impl Limits {
+    /// What was measured, if the outage ended too late and the loss is within its limit. The load of the run may be the cause.
+    pub(crate) fn long_outage(&self, survival: &Survival) -> Option<String> {
+        let loses_too_much = matches!(self.max_loss.map(|limit| loss(survival, limit)), Some(Measured::TooLong(_) | Measured::Exceeded(_)));
+        match outage(survival, self.max_outage?) {
+            Measured::TooLong(seen) if !loses_too_much => Some(seen),
+            _ => None,
+        }
+    }
+}
+
 /// How one event compares with a limit.
 enum Measured {
     Nothing,

@@ -92,3 +92,31 @@ fn a_rejected_connection_has_reached_no_pod(#[case] port: &str, #[case] exit: i3
     let output = run(r#"exec "$@""#, &[CONFIG, ("shop.feature", &feature), ("redis.yaml", &manifests)], "verify shop", exit);
     assert_eq!(output.contains("redis-0 reaches a pod"), exit == 1, "{output}");
 }
+
+#[rstest]
+#[case::soft("-Sn 64")]
+#[case::hard("-n 128")]
+fn a_sound_redis_passes_with_few_open_files(#[case] limit: &str) {
+    let arguments = "verify --jobs 40 --event container-killed,container-terminated,pod-deleted,pod-force-deleted,rollout,node-drained";
+    run(&format!(r#"ulimit {limit}; exec "$@""#), &[("redis.yaml", &redis("", ""))], arguments, 0);
+}
+
+#[rstest]
+#[case::the_run_lacks_files(32, "Then Redis answers PING", 3)]
+#[case::redis_lacks_files(1024, r#"Then the setting "maxclients" of each Redis is at least 5000"#, 3)]
+#[case::another_cause(1024, r#"Then the setting "appendonly" of each Redis is "yes""#, 1)]
+fn a_failure_for_want_of_files_is_no_verdict(#[case] limit: u32, #[case] check: &str, #[case] exit: i32) {
+    let files = [CONFIG, ("shop.feature", &feature(check)), ("redis.yaml", &redis("", ""))];
+    let output = run(&format!(r#"ulimit -n {limit}; exec "$@""#), &files, "verify shop", exit);
+    assert_eq!(output.contains(&format!("limit of {limit} open files")), exit == 3, "{output}");
+}
+
+#[rstest]
+#[case::beside_others(8, true)]
+#[case::alone(1, false)]
+fn only_an_outage_that_was_measured_alone_is_too_long(#[case] jobs: u8, #[case] is_repeated: bool) {
+    let arguments = format!("verify --event pod-deleted,rollout --max-outage 1ms --jobs {jobs}");
+    let output = run(r#"exec "$@""#, &[("redis.yaml", &redis("", ""))], &arguments, 1);
+    assert!(output.contains("outage-too-long"), "{output}");
+    assert_eq!(output.contains("it ran again alone"), is_repeated, "{output}");
+}

@@ -7,6 +7,7 @@ use crate::{
             Host, Status,
             programs::{Version, installed},
         },
+        open_files,
         remedy::Os,
     },
     report::evidence::free_mebibytes,
@@ -27,6 +28,7 @@ pub(super) fn rows(host: &dyn Host, arguments: &Arguments) -> Vec<Row> {
         rows.extend(stand_ins(host));
     }
     rows.push(optional("cores", "scenarios run at the same time", cores()));
+    rows.push(optional("open files", "scenarios run at the same time, and Redis takes 10000 clients", open_files()));
     rows.push(Row { is_required: true, ..optional("disk", "volumes of the pods and evidence", disk()) });
     rows
 }
@@ -98,6 +100,14 @@ fn cores() -> Status {
         Ok(cores) if cores.get() >= 2 => Status::Works(cores.to_string()),
         Ok(cores) => Status::fails(cores.to_string(), "use two or more cores, or add `--jobs 2`"),
         Err(error) => Status::Unknown(error.to_string()),
+    }
+}
+
+fn open_files() -> Status {
+    const ENOUGH: u64 = 10_240;
+    match open_files::limit() {
+        limit if limit >= ENOUGH => Status::Works(limit.to_string()),
+        limit => Status::fails(format!("the hard limit is {limit}, enough for `--jobs {}`", open_files::jobs()), open_files::REMEDY),
     }
 }
 

@@ -151,7 +151,8 @@ impl<'a> Verification<'a> {
     fn run_cases(&self, Selected { cases, shard, tests, .. }: &mut Selected) -> Vec<ScenarioResult> {
         let session = &self.session;
         let mut demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
-        session.try_cases_reporting(Purpose::Verify, cases, &mut |index, result| {
+        let limits = |system: &str, redis: &str| self.settings.flags.limits.of(system, redis, session, &self.settings.config, &|_| true);
+        session.try_cases_reporting(Purpose::Verify, cases, &limits, &mut |index, result| {
             if let Some(demand) = &mut demand {
                 demand.finish(index);
                 session.announce(demand);

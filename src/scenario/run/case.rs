@@ -1,7 +1,7 @@
 //! Takes one case from an empty world to its result.
 
 use super::{
-    NOTHING_TO_CHANGE, Runner, answer,
+    NOTHING_TO_CHANGE, Round, Runner, answer,
     attempt::{Attempt, Retry},
     blocking,
     end::End,
@@ -41,7 +41,8 @@ enum Teardown<'r> {
 
 impl Runner {
     /// Gives the result of the case, or the attempt for the next round.
-    pub(super) async fn case(&self, attempt: &Attempt, case: &Case, places: &Arc<Places>) -> Result<ScenarioResult, Attempt> {
+    pub(super) async fn case(&self, attempt: &Attempt, case: &Case, round: &Round<'_>) -> Result<ScenarioResult, Attempt> {
+        let places = &round.places;
         let index = attempt.index;
         let began = Instant::now();
         self.emit(Event::ScenarioStarted { index });
@@ -54,21 +55,25 @@ impl Runner {
         let mut end = self.steps(index, case, &mut world).await;
         files::judge(case, &mut world, &mut end).await;
         self.earn_tick(index, case, &mut world, &mut end).await;
-        if let Some(limit) = world.discard_if_limited().await {
+        if let Some(limit) = world.discard_if_limited(&end.outcome).await {
             end.discard(limit);
         }
 
         // Take what only the running deployment can tell, and take it down.
-        let mut retry = attempt.retry(case, &mut world, &end).await;
+        let mut retry = attempt.retry(case, round, &mut world, &end).await;
         self.gather_evidence(&mut world).await;
         retry.take_if(|_| self.cancel.is_cancelled());
         let teardown = self.tear_down(case, places, &mut world, &mut end, retry.is_none()).await;
 
         // Write the result.
         require_mutation(case, &world, &mut end);
-        let mut result = ScenarioResult { retried: attempt.stalled.clone(), ..self.result(case, end.outcome.clone(), began) };
+        let mut result = ScenarioResult { retried: attempt.reason.clone(), ..self.result(case, end.outcome.clone(), began) };
         complete_result(case, &mut world, end, &mut result);
         self.close_evidence(world.evidence(), &mut result).await;
+        attempt.keep_earlier_loss(&mut result);
+        if retry.is_none() && !self.cancel.is_cancelled() {
+            retry = Retry::after_long_outage(round, &result);
+        }
         match retry {
             Some(retry) => Err(self.run_again(attempt, retry)),
             None => Ok(self.finish(index, result, world, &teardown)),

@@ -21,11 +21,11 @@ mod trial;
 
 pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
 use crate::{
-    base::wait::Waiting,
+    base::{open_files, wait::Waiting},
     report::{Event, evidence::Store},
     scenario::case::order_on,
     survival::traffic::Progress,
-    verdicts::{Outcome, ScenarioResult},
+    verdicts::{Limits, Outcome, ScenarioResult},
 };
 use attempt::Attempt;
 pub(crate) use binding::hiding_definitions;
@@ -52,6 +52,17 @@ const OFTEN: Duration = Duration::from_millis(100);
 /// Takes the index of a case and its result.
 pub(crate) type OnResult<'a> = &'a mut dyn FnMut(usize, &ScenarioResult);
 
+/// Gives the user's limits for a system and the name of a Redis.
+pub(crate) type LimitsOf<'a> = &'a dyn Fn(&str, &str) -> Limits;
+
+/// What the cases that run together have in common.
+struct Round<'a> {
+    places: Arc<Places>,
+    limits: LimitsOf<'a>,
+    /// Whether they compete for the machine, which makes their times longer.
+    is_crowded: bool,
+}
+
 /// How cases are run.
 pub struct Runner {
     /// Where.
@@ -75,13 +86,13 @@ impl Runner {
     /// `finished` gets each result as it comes.
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
-    pub(crate) async fn run_reporting(&self, cases: &[Case], finished: OnResult<'_>) -> Vec<ScenarioResult> {
+    pub(crate) async fn run_reporting(&self, cases: &[Case], limits: LimitsOf<'_>, finished: OnResult<'_>) -> Vec<ScenarioResult> {
         let mut results = Vec::with_capacity(cases.len());
         let mut open: Vec<Attempt> = (0..cases.len()).map(Attempt::first).collect();
         while !open.is_empty() {
-            let attempts = std::mem::take(&mut open);
+            let attempts = Attempt::take_round(&mut open);
             cases.iter().for_each(|case| case.subject.starts.adopt_repairs());
-            for (result, attempt) in self.round(cases, &attempts, finished).await.into_iter().zip(attempts) {
+            for (result, attempt) in self.round(cases, &attempts, limits, finished).await.into_iter().zip(attempts) {
                 match result {
                     Ok(result) => results.push((attempt.index, result)),
                     Err(next) => open.push(next),
@@ -96,25 +107,33 @@ impl Runner {
     }
 
     /// Runs these attempts. Each gives a result, or the attempt for the next round.
-    async fn round(&self, cases: &[Case], attempts: &[Attempt], finished: OnResult<'_>) -> Vec<Result<ScenarioResult, Attempt>> {
+    async fn round(
+        &self,
+        cases: &[Case],
+        attempts: &[Attempt],
+        limits: LimitsOf<'_>,
+        finished: OnResult<'_>,
+    ) -> Vec<Result<ScenarioResult, Attempt>> {
         let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
-        // The load of the first round may have caused the stall.
-        let jobs = if attempts.iter().all(|attempt| attempt.stalled.is_some()) { self.jobs.div_ceil(4) } else { self.jobs };
+        // Scenarios that only wait count for no job, but they hold files too.
+        let most_running = open_files::jobs();
+        let jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max().unwrap_or(1).min(most_running);
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
+        let round = &Round { places, limits, is_crowded: jobs > 1 && cases.len() > 1 };
         let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
         let mut results = vec![None; cases.len()];
         let mut weight = 0;
         loop {
             while weight < jobs
+                && running.len() < most_running
                 && !self.cancel.is_cancelled()
                 && let Some((index, own)) = waiting.pop_front()
             {
                 // Who wants one at a time gets one at a time, whatever it takes.
-                let own = if self.jobs == 1 { 1 } else { own };
+                let own = if jobs == 1 { 1 } else { own };
                 weight += own;
-                let places = &places;
-                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], places).await) });
+                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], round).await) });
             }
             let Some((index, own, result)) = running.next().await else { break };
             weight -= own;
@@ -129,7 +148,7 @@ impl Runner {
                 Some(result) => result,
                 None => {
                     let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
-                    Ok(self.result(case, left_alone(&places, case, outcome).await, Instant::now()))
+                    Ok(self.result(case, left_alone(&round.places, case, outcome).await, Instant::now()))
                 }
             });
         }

@@ -301,7 +301,7 @@ impl World {
             return Err(unless_stalled(&run, Failure::violated(format!("{seen}, and writes never came through again{reason}"))));
         }
         if time > limit {
-            return Err(unless_stalled(&run, Failure::violated(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64()))));
+            return Err(unless_stalled(&run, Failure::late(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64()))));
         }
         self.stage.note(seen);
         Ok(())

@@ -32,6 +32,8 @@ pub struct Failure {
 pub(crate) enum Circumstance {
     /// The machine stalled, so the scenario runs once more.
     Stall,
+    /// A time limit was exceeded, perhaps by the load of other scenarios. It counts only if the scenario ran alone.
+    Late,
     /// An upgrade has no data to keep.
     OldManifestsDoNotRun,
     /// The manifests cannot be built, so nothing was deployed.
@@ -182,6 +184,11 @@ impl Failure {
 
     pub(crate) fn is_due_to(&self, circumstance: Circumstance) -> bool {
         self.circumstance == Some(circumstance)
+    }
+
+    /// A violation in which the expected thing happened, but too late.
+    pub(crate) fn late(message: String) -> Self {
+        Self::violated(message).due_to(Some(Circumstance::Late))
     }
 
     /// As [`Self::undecided_if`], where the reason is a stall of the machine.

@@ -80,7 +80,7 @@ impl World {
         let wait = Until::within(if down_after.is_some() { left.max(ELECTION) } else { left }).every(POLL);
         match wait.met(format!("{who} {}", old.pod), poll).await {
             Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
-                Err(unless_stalled(&run, Failure::violated(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
+                Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
             }
             Ok(text) => {
                 self.fault.promoted = Some(run.master().pod);

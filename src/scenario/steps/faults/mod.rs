@@ -255,7 +255,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     // Earlier steps may have used up the time. The last change of roles shows when it was over.
     let took = began.elapsed().saturating_sub(if left.is_zero() { run.steady_for() } else { Duration::ZERO });
     if left.is_zero() && took > limit {
-        return Err(unless_stalled(&run, Failure::violated(format!("{what}: it took {:.1} s", took.as_secs_f64()))));
+        return Err(unless_stalled(&run, Failure::late(format!("{what}: it took {:.1} s", took.as_secs_f64()))));
     }
     if !is_lasting {
         world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;

@@ -1,6 +1,7 @@
 //! Passes an observation to the checker and the rules, and turns their answer into the scenario's result.
 
 use crate::{
+    base::open_files,
     manifest::{Index, Workload},
     rules,
     rules::{Facts, StandIn},
@@ -142,9 +143,9 @@ impl World {
         verdict
     }
 
-    /// Discards the result if a container ran into a limit of this machine, and returns that limit.
-    pub(crate) async fn discard_if_limited(&mut self) -> Option<Failure> {
-        let limit = self.stage.limit_hit().await?;
+    /// Discards the result if the run or a container ran into a limit of this machine, and returns that limit.
+    pub(crate) async fn discard_if_limited(&mut self, outcome: &Outcome) -> Option<Failure> {
+        let limit = self.stage.limit_hit().await.or_else(|| lacks_files(outcome))?;
         self.engine.result = None;
         Some(limit)
     }
@@ -214,6 +215,12 @@ impl World {
             details: Details { of_compose, compose_names, ..Details::default() },
         }
     }
+}
+
+/// What replaces a failure that the limit of open files may have caused.
+fn lacks_files(outcome: &Outcome) -> Option<Failure> {
+    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else { return None };
+    open_files::doubt(message).map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
 }
 
 /// Moves an error to the refused object that it misses. What is written twice in its file becomes its evidence.

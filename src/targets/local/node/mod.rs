@@ -17,6 +17,7 @@ use super::{
     status::{Inherited, Stage, Status},
     this_node::{NODE, Node, Orders, WITHIN},
 };
+use crate::base::open_files;
 pub use error::EnterError;
 use error::explain;
 use nix::{
@@ -267,6 +268,7 @@ fn ending_signals() -> SigSet {
 
 fn be_node(orders: Orders, arguments: Vec<OsString>, run: fn(Vec<OsString>) -> ExitCode) -> ExitCode {
     name_process(c"conform-node");
+    open_files::raise();
     let mut status = match status::open_inherited(orders.status, true, false) {
         Ok(status) => status,
         Err(error) => {
