@@ -83,6 +83,7 @@ fn text(fixed: &Fixed, style: &Style) -> String {
         out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
     }
     let files = match (&fixed.written[..], fixed.diff.is_empty()) {
+        (_, true) if fixed.results[1].1.exit == Exit::Violated => "No file was changed.".into(),
         _ if fixed.results[1].1.exit == Exit::Interrupted => "No file was changed.".into(),
         (_, true) if fixed.unfixed.is_empty() && fixed.fixes.is_empty() => "No finding calls for a change.".into(),
         (_, true) => "No file was changed.".into(),

@@ -287,8 +287,7 @@ spec: {containers: [{name: w, image: w, env: [{name: REDIS_HOST, value: redis.de
 
 #[test]
 fn a_generator_replaces_a_secret_only_with_unsafe() {
-    let folder =
-        folder(&format!("{REDIS}---\n{{apiVersion: v1, kind: Secret, metadata: {{name: login}}, stringData: {{other: example}}}}\n"));
+    let folder = folder(&format!("{REDIS}---\n{{apiVersion: v1, kind: Secret, metadata: {{name: login}}, stringData: {{a: b}}}}\n"));
     let (file, text) =
         (folder.path().join("kustomization.yaml"), "resources: [redis.yaml]\nsecretGenerator:\n- name: login\n  literals: [a=b]\n");
     fs::write(&file, text).expect("written");

@@ -172,7 +172,13 @@ impl Search<'_> {
         (self.request.progress)(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
         let mut unreadable = None;
         while let Err(error) = target.load(&self.copy(&progress.tree, "old")?, &self.loading).await? {
-            let Some(BuildRepair { edits, risk, .. }) = BuildRepair::of(&error) else { break };
+            let Some(BuildRepair { edits, risk, is_for_copy_only, change, .. }) = BuildRepair::of(&error) else { break };
+            if is_for_copy_only {
+                let reason = format!("{error}. {change} {}", risk.unwrap_or_default());
+                let trial = Trial::without_run(Exit::Violated, reason.clone());
+                progress.targets.push(Target { first: trial.clone(), trial, untested: Some(reason), ..target });
+                return Ok(());
+            }
             let Ok(edited) = progress.tree.edited(&self.here, &edits) else { break };
             let finding = rules::failed_start(error.place().file.display().to_string(), error.to_string(), Some(error.place()));
             let finding = Reported::new(finding, &target.arguments().pop().unwrap_or_default(), None);

@@ -1,12 +1,16 @@
 //! The known repairs of manifests that do not build.
 
-use super::kustomization::Kustomization;
+use super::{duplicate_secret::has_all_values, kustomization::Kustomization};
 use crate::manifest::{
     Edit, ManifestError, ManifestSet, Object, Place,
     object::{files, yaml},
 };
 use serde_json::Value;
 use std::{path::PathBuf, sync::Arc};
+
+const REPLACES: &str =
+    "The generator replaces the object of the same name. Check that it has all its keys, with the values that are deployed.";
+const OTHER_VALUES: &str = "The two definitions may differ in their values: keep the one that is deployed, and remove the other.";
 
 /// A change of one file that removes a build error.
 #[derive(Clone, Debug)]
@@ -19,6 +23,8 @@ pub(crate) struct BuildRepair {
     pub(crate) change: String,
     /// How they can do harm.
     pub(crate) risk: Option<&'static str>,
+    /// They may change the value of a Secret. So they serve only a copy, and `change` leaves the choice to the user.
+    pub(crate) is_for_copy_only: bool,
 }
 
 impl BuildRepair {
@@ -31,20 +37,26 @@ impl BuildRepair {
 
     /// Lets a generator replace the object of its name.
     fn of_generator(all: &[Kustomization], error: &str) -> Option<Self> {
-        let fields = [("/secretGenerator", "Secret"), ("/configMapGenerator", "ConfigMap")];
-        all.iter().flat_map(|one| fields.map(|field| (&one.object, field))).find_map(|(object, (field, kind))| {
-            let (at, keys) = object.items_at(field).find_map(|(at, entry)| Some((at, missing_keys(all, kind, entry, error)?)))?;
-            let added: Vec<String> = keys.iter().map(|(key, value)| format!("`{key}: {value}`")).collect();
-            Some(Self {
-                error: error.to_owned(),
-                place: object.place_of(&at),
-                edits: keys.into_iter().map(|(key, value)| Edit::set(object, &format!("{at}/{key}"), value)).collect(),
-                change: format!("Give the generator {}, so that it replaces the other {kind}.", added.join(" and ")),
-                risk: Some(
-                    "The generator replaces the object of the same name. Check that it has all its keys, with the values that are deployed.",
-                ),
-            })
-        })
+        let objects: Vec<Object> = referenced_files(all).flat_map(|(file, text)| yaml::documents(&text, &Arc::new(file))).collect();
+        for Kustomization { object, folder } in all {
+            for (field, kind) in [("/secretGenerator", "Secret"), ("/configMapGenerator", "ConfigMap")] {
+                for (at, generator) in object.items_at(field) {
+                    let Some(keys) = missing_keys(&objects, kind, generator, error) else { continue };
+                    let is_for_copy_only = kind == "Secret" && has_all_values(generator, folder, all, &objects) != Some(true);
+                    let added: Vec<String> = keys.iter().map(|(key, value)| format!("`{key}: {value}`")).collect();
+                    let change = format!("Give the generator {}, so that it replaces the other {kind}.", added.join(" and "));
+                    return Some(Self {
+                        error: error.to_owned(),
+                        place: object.place_of(&at),
+                        edits: keys.into_iter().map(|(key, value)| Edit::set(object, &format!("{at}/{key}"), value)).collect(),
+                        change: if is_for_copy_only { "Define the Secret only once.".into() } else { change },
+                        risk: Some(if is_for_copy_only { OTHER_VALUES } else { REPLACES }),
+                        is_for_copy_only,
+                    });
+                }
+            }
+        }
+        None
     }
 
     /// Gives a line that is indented by a tab the indentation of the key above it.
@@ -64,12 +76,13 @@ impl BuildRepair {
             edits: vec![Edit::replace(place, "", &line[..line.len() - line.trim_start().len()], " ".repeat(width))],
             change: format!("Indent the line by {width} spaces."),
             risk: is_about_data.then_some(risk),
+            is_for_copy_only: false,
         })
     }
 }
 
 /// The keys that this generator needs, if the error is its clash with another object.
-fn missing_keys(all: &[Kustomization], kind: &str, generator: &Value, error: &str) -> Option<Vec<(&'static str, String)>> {
+fn missing_keys(objects: &[Object], kind: &str, generator: &Value, error: &str) -> Option<Vec<(&'static str, String)>> {
     let name = generator["name"].as_str().filter(|_| generator["behavior"].is_null() && error.contains(kind))?;
     let replace = ("behavior", "replace".to_owned());
     if error.contains("behavior must be merge or replace") {
@@ -77,8 +90,7 @@ fn missing_keys(all: &[Kustomization], kind: &str, generator: &Value, error: &st
     }
     // They clash only after `namespace:` has moved both. A generator replaces an object in the namespace that it is written with.
     let is_conflict = error.contains("ID conflict") && error.contains(&format!("/{name} {kind} "));
-    let mut objects = referenced_files(all).take_while(|_| is_conflict).flat_map(|(file, text)| yaml::documents(&text, &Arc::new(file)));
-    let other = objects.find(|object: &Object| object.kind() == kind && object.name() == name)?;
+    let other = objects.iter().find(|object| is_conflict && object.kind() == kind && object.name() == name)?;
     Some(vec![replace, ("namespace", other.str_at("/metadata/namespace").unwrap_or("default").to_owned())])
 }
 

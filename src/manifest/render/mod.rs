@@ -2,6 +2,7 @@
 
 pub(super) mod build_repair;
 pub(crate) mod compose;
+mod duplicate_secret;
 pub(super) mod helm;
 pub(super) mod hosts;
 mod ignore;

@@ -27,7 +27,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let explanation = if Logged::PasswordRefused.is_in(line) {
         context
             .explain("a replica cannot log in: its master rejects its masterauth")
-            .fix("Make `masterauth` and the master's password the same.")
+            .fix("Take `masterauth` from the same source as the master's password.")
     } else {
         context.explain("a replica cannot log in: its master has a password and it has no masterauth")
     };
