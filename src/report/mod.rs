@@ -135,7 +135,7 @@ pub const HTML: Format = Format { name: "html", render: |run, _| html::render(ru
 
 /// Every format; `--report` and `--format` take their values from here.
 pub const FORMATS: &[Format] = &[
-    Format { name: "text", render: |run, style| terminal::render(run, style, Extras::default()) },
+    Format { name: "text", render: |run, style| inert(&terminal::render(run, style, Extras::default())) },
     Format { name: "json", render: |run, _| json::render(run, &[]) },
     Format { name: "junit", render: junit::render },
     HTML,
@@ -167,7 +167,7 @@ pub(crate) struct Extras<'a> {
 impl Format {
     pub(crate) fn render_with(&self, run: &Run, extras: Extras<'_>, style: &Style) -> String {
         match self.name {
-            "text" => terminal::render(run, style, extras),
+            "text" => inert(&terminal::render(run, style, extras)),
             "json" => json::render(run, extras.coverage),
             "html" => html::render(run, extras),
             _ => (self.render)(run, style),

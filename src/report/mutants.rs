@@ -90,7 +90,7 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
         seconds(took)
     );
     let _ = writeln!(out, "{}", ending.line(|words| style.paint(paint, words)));
-    out
+    super::inert(&out)
 }
 
 /// The same as JSON, with the target on which they were tried.

@@ -4,7 +4,7 @@ use super::{
     Event, Purpose, Style,
     causes::{Key, reason_of as because, word},
     pulls::Pulls,
-    style::{Paint, harmless, plural, seconds},
+    style::{Paint, harmless, inert, plural, seconds},
     survival::so_far,
     terminal::sign,
 };
@@ -264,7 +264,7 @@ pub async fn show(mut events: UnboundedReceiver<Event>, mut screen: impl Screen,
         let frame = if live { screen.frame(Instant::now()) } else { Vec::new() };
         let mut picture = erase(drawn);
         for line in lines.iter().chain(&frame) {
-            picture.push_str(line);
+            picture.push_str(&inert(line));
             picture.push('\n');
         }
         drawn = frame.len();

@@ -185,7 +185,7 @@ pub(super) fn harmless(text: &str) -> String {
 /// Breaks up what a GitHub runner would obey in a log: `::command` at the start of a line, and `##[command]` anywhere.
 pub(crate) fn inert(text: &str) -> String {
     let line = |line: &str| if line.trim_start().starts_with("::") { line.replacen("::", ":\u{2060}:", 1) } else { line.to_owned() };
-    text.split_inclusive('\n').map(line).collect::<String>().replace("##[", "##\u{2060}[")
+    text.split_inclusive(['\n', '\r']).map(line).collect::<String>().replace("##[", "##\u{2060}[")
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ fn local_jobs() -> usize {
 fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
     Trial::ignorable_test(name, move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
-        TestOutcome::Incomplete { reason } => Ok(Completion::ignored_with(reason)),
+        TestOutcome::Incomplete { reason } => Ok(Completion::ignored_with(crate::report::inert(&reason))),
         TestOutcome::Failed { report } => Err(report.into()),
     })
 }
