@@ -166,6 +166,7 @@ impl Checker<'_> {
                     scope.spawn(|| {
                         redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
                         redactor.objects(&set.compose_inputs());
+                        set.teach_names(&redactor);
                         releases.teach_secrets(&redactor);
                     });
                     let applications = Applications::of(&index, &roles);
@@ -214,6 +215,7 @@ impl Checker<'_> {
         findings.iter_mut().for_each(|finding| finding.is_hint &= !self.config.all_findings);
         let redactor = Redactor::of(set.objects.iter().map(|object| &object.json));
         redactor.objects(&set.compose_inputs());
+        set.teach_names(&redactor);
         applications.teach_secrets(&redactor);
         let origin = Origin { system: &path.display().to_string(), path: &path, of_compose: is_of_compose(set), names: Names::of(set) };
         self.report(findings, &origin, &redactor);

@@ -7,6 +7,7 @@ pub(crate) mod names;
 mod ordinary;
 mod passwords;
 mod quoted;
+mod steps;
 mod syntax;
 mod value;
 
@@ -94,6 +95,16 @@ impl Redactor {
         }
     }
 
+    /// Learns names of objects, files and folders. A hole in one would spoil a report and give the password away, so they stay whole.
+    pub(crate) fn learn_names<'n>(&self, names: impl IntoIterator<Item = &'n str>) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        for name in names {
+            if known.ordinary.learn_name(name) {
+                known.patterns = OnceLock::new();
+            }
+        }
+    }
+
     /// Learns the passwords that a program prints, such as one that a start script computed.
     pub fn learn_from_output(&self, output: &[u8]) {
         for password in passwords::in_output(&String::from_utf8_lossy(output)) {
@@ -104,7 +115,8 @@ impl Redactor {
     /// Bytes without secrets.
     #[must_use]
     pub fn bytes<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
-        hidden(bytes, self.known.read().unwrap_or_else(PoisonError::into_inner).spans(bytes))
+        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        hidden(bytes, known.spans(bytes), &known.ordinary)
     }
 
     /// Lines of a source file without secrets. Comments and overridden defaults hold passwords that no object has.
@@ -117,7 +129,7 @@ impl Redactor {
         written.pieces.retain(|piece| !known.pieces.contains(piece));
         written.ordinary.learn_from(&known.ordinary, written.secrets.union(&written.pieces));
         let bytes = text.as_bytes();
-        String::from_utf8_lossy(&hidden(bytes, [known.spans(bytes), written.spans(bytes)].concat())).into_owned()
+        String::from_utf8_lossy(&hidden(bytes, [known.spans(bytes), written.spans(bytes)].concat(), &known.ordinary)).into_owned()
     }
 
     /// Whether a text is a secret or has one in it. An ordinary word counts too.
@@ -202,8 +214,9 @@ impl Known {
     }
 }
 
-/// Replaces each run of overlapping spans.
-fn hidden(bytes: &[u8], mut spans: Vec<Range<usize>>) -> Cow<'_, [u8]> {
+/// Replaces each run of overlapping spans, except within a name.
+fn hidden<'b>(bytes: &'b [u8], mut spans: Vec<Range<usize>>, ordinary: &Ordinary) -> Cow<'b, [u8]> {
+    spans.retain(|span| !ordinary.is_within_name(bytes, span));
     if spans.is_empty() {
         return Cow::Borrowed(bytes);
     }

@@ -10,7 +10,13 @@ use super::{
     value::is_mixed,
 };
 use serde_json::Value;
-use std::collections::{BTreeSet, HashSet};
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::Range,
+};
+
+/// No name of an object or a file is longer.
+const LONGEST_NAME: usize = 255;
 
 /// What people write where a password is asked for, and what reports and manifests say anyway.
 const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim client cluster config container data \
@@ -27,6 +33,8 @@ const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt
 pub(super) struct Ordinary {
     /// Keys and names of the manifests.
     used: HashSet<String>,
+    /// The names of objects, files and folders.
+    names: HashSet<Vec<u8>>,
     /// The images of the manifests. A hole in one of them would show the secret that is a part of it.
     images: BTreeSet<String>,
     /// The keys of Secrets, and other names that hold a password.
@@ -44,6 +52,19 @@ impl Ordinary {
             let fields = ["data", "stringData"].into_iter().filter_map(|field| object[field].as_object());
             self.keys.extend(fields.flat_map(|field| field.keys().cloned()));
         }
+    }
+
+    /// Learns the name of an object, a file or a folder. Returns whether it is new.
+    pub(super) fn learn_name(&mut self, name: &str) -> bool {
+        !self.names.contains(name.as_bytes()) && self.names.insert(name.into())
+    }
+
+    /// Whether a span is a part of a longer name, as `shop` is of `shop-web` and `shop.yaml`. The name of a pod goes on after that.
+    pub(super) fn is_within_name(&self, text: &[u8], span: &Range<usize>) -> bool {
+        let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
+        let start = span.start - text[..span.start].iter().rev().take(LONGEST_NAME).take_while(is_of_name).count();
+        let last = span.end + text[span.end..].iter().take(LONGEST_NAME).take_while(is_of_name).count();
+        (span.end..=last).any(|end| end - start > span.len() && self.names.contains(&text[start..end]))
     }
 
     /// Learns a name that holds a password.
@@ -64,6 +85,7 @@ impl Ordinary {
             || is_listed(COMMON, &word.to_ascii_lowercase())
             || word.strip_prefix('/').and_then(|path| path.split('/').next()).is_some_and(|root| is_listed(ROOTS, root) && !is_mixed(word))
             || self.used.contains(word)
+            || self.names.contains(secret)
             || self.images.iter().any(|image| image.contains(word))
     }
 

@@ -258,6 +258,7 @@ impl Search<'_> {
             return Ok(false);
         };
         progress.redactor.objects(set.objects.iter().map(|object| &object.json));
+        set.teach_names(&progress.redactor);
         let edits = rules::repair(&set, &releases, &failure.finding).await.unwrap_or_default();
         let edited = match progress.tree.edited(&self.here, &edits) {
             Ok(tree) if tree.has(STAND_IN_PASSWORD) => Err("it takes a password that the files do not hold".into()),

@@ -22,6 +22,16 @@ impl ManifestSet {
         let values = charts.filter_map(|chart| yaml::embedded(&files::read_text(&chart.join("values.yaml")).ok()?));
         let inputs: Vec<Value> = values.chain(self.compose_inputs()).collect();
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
+        self.teach_names(redactor);
+    }
+
+    /// Makes the names of its objects and files known to a redactor, so that it keeps them.
+    pub(crate) fn teach_names(&self, redactor: &Redactor) {
+        redactor.learn_names(self.objects.iter().flat_map(|object| [object.name(), object.written_name(), object.namespace()]));
+        let places = self.objects.iter().flat_map(|object| object.places.values().chain([&object.place]));
+        let mut files: Vec<_> = places.map(|place| &place.file).collect();
+        files.dedup();
+        redactor.learn_names(files.into_iter().flat_map(|file| file.iter()).filter_map(|part| part.to_str()));
     }
 
     /// The Compose files as they are written, with their variables. The objects have only what Compose left of `pa$sword`.

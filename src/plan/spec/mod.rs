@@ -7,6 +7,7 @@ pub(crate) mod definitions;
 mod expansion;
 mod files;
 mod markdown;
+mod passwords;
 mod properties;
 mod system;
 mod tags;
@@ -174,6 +175,12 @@ impl Document {
             return Err(SpecError::Form { place: place(hollow.position), problem });
         }
         let feature = written.expand_examples().map_err(|cause| SpecError::Outline { path: file.to_path_buf(), cause: Box::new(cause) })?;
+        Self::of_expanded(file, &feature, own).map_err(|error| passwords::hide_in_error(error, &feature))
+    }
+
+    /// The document of a feature whose outlines are expanded.
+    fn of_expanded(file: Arc<PathBuf>, feature: &gherkin::Feature, own: &[Definition]) -> Result<Self, SpecError> {
+        let place = |at: gherkin::LineCol| place_in(&file, at);
         if let Some(stray) = feature.scenarios.iter().find(|scenario| !is_definition(scenario)) {
             let remedy = "put it under the guarantee that it proves, or tag it @step if it defines a step";
             let problem = format!("the scenario {:?} stands outside a Rule; {remedy}", stray.name);
@@ -237,7 +244,7 @@ impl Document {
                 scenarios,
             });
         }
-        Ok(Self { name: feature.name, path: file, guarantees })
+        Ok(Self { name: feature.name.clone(), path: file, guarantees })
     }
 
     /// Reads every feature of a folder and its subfolders, in the order of their paths. Other Cucumber suites in subfolders are skipped.

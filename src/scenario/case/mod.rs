@@ -3,6 +3,7 @@
 mod demand;
 mod estimate;
 pub(crate) mod operators;
+mod passwords;
 mod sharing;
 mod starts;
 mod subject;
@@ -168,10 +169,10 @@ impl Case {
 
     /// The same cases, those of a generic feature once for each Redis where their set has several; the scenario's name then says which.
     ///
-    /// A set that cannot be read keeps its cases: their first step reports why.
+    /// A set that cannot be read keeps its cases: their first step reports why. No name keeps a password.
     pub async fn for_each_redis(cases: Vec<Self>) -> Vec<Self> {
         let mut all = Vec::new();
-        for case in cases {
+        for case in passwords::hide_in_names(cases).await {
             let names = if case.tests_one_redis() { case.subject.redis().await } else { Vec::new() };
             if names.len() < 2 {
                 all.push(case);

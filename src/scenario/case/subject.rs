@@ -350,6 +350,9 @@ impl Subject {
     /// Makes the secrets among its Helm values known, and those of its variants, as far as they are rendered.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         self.options.charts.teach_secrets(redactor);
+        if self.config.systems.own.contains_key(&self.system.name) {
+            self.system.documents.iter().for_each(|document| document.teach_secrets(redactor));
+        }
         self.releases().into_iter().for_each(|releases| releases.teach_secrets(redactor));
         self.parts.variants.values().for_each(|variant| variant.teach_secrets(redactor));
     }

@@ -1,0 +1,49 @@
+//! Passwords in the sentences of a feature.
+
+use super::{Redactor, expression};
+use regex::Regex;
+use std::sync::LazyLock;
+
+/// A parameter in quotes, with the word before it.
+static PARAMETER: LazyLock<Regex> = LazyLock::new(|| expression(r#"([A-Za-z]*)(?:^| +)("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')"#));
+/// The commands that may have a password among their arguments.
+static WITH_LOGIN: LazyLock<Regex> = LazyLock::new(|| expression(r"(?i-u)^(?:auth|hello|acl setuser|config set|sentinel set) |-cli |://"));
+
+impl Redactor {
+    /// Learns the passwords in the text of a step, also if the step has a typing error.
+    pub(crate) fn learn_from_step(&self, step: &str) {
+        self.learn_from_output(step.as_bytes());
+        for (_, [before, quoted]) in PARAMETER.captures_iter(step).map(|groups| groups.extract()) {
+            let value = &quoted[1..quoted.len() - 1];
+            if strsim::damerau_levenshtein(before, "password") <= 2 {
+                self.secret(value.as_bytes());
+            } else if WITH_LOGIN.is_match(value) {
+                self.object(&value.into());
+            }
+        }
+    }
+
+    /// A title without secrets. Its plain words stay: a hole in "a wrong password is refused" would give that password away.
+    pub(crate) fn title(&self, title: &str) -> String {
+        let is_plain =
+            |word: &str| word.len() < 12 && word.trim_end_matches([',', '.', ':']).bytes().all(|letter| letter.is_ascii_lowercase());
+        let words: Vec<String> = title.split(' ').map(|word| if is_plain(word) { word.to_owned() } else { self.text(word) }).collect();
+        words.join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #![proptest_config(crate::seeded(32))]
+
+        #[test]
+        fn any_password_of_a_step_is_found(password in "x[a-z0-9 #$é]{4,12}z", word in "pass?word", quote in "[\"']") {
+            let redactor = Redactor::default();
+            redactor.learn_from_step(&format!("\"PING\" is sent to the shop's Redis with the {word} {quote}{password}{quote}"));
+            assert_eq!(redactor.text(&format!("PING {password}")), "PING [redacted]");
+        }
+    }
+}

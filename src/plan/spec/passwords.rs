@@ -1,0 +1,41 @@
+//! Finds the passwords that the steps of a feature hold, before any of them runs.
+
+use super::{Document, Scenario, SpecError};
+use crate::base::redact::Redactor;
+use cucumber::gherkin;
+
+impl Document {
+    /// Makes the passwords of its steps, and the name of its file, known to a redactor.
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+        redactor.learn_names(self.path.iter().filter_map(|part| part.to_str()));
+        for scenario in self.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios) {
+            for step in &scenario.steps {
+                teach_step(step, redactor);
+            }
+        }
+    }
+}
+
+impl Scenario {
+    /// Whether it is a row of an outline, which stands below its steps.
+    pub(crate) fn is_example(&self) -> bool {
+        self.steps.last().is_some_and(|step| self.place.line > step.position.line as u64)
+    }
+}
+
+fn teach_step(step: &gherkin::Step, redactor: &Redactor) {
+    redactor.learn_from_step(&step.value);
+    let rows = step.table.iter().flat_map(|table| &table.rows).map(|row| row.join(": "));
+    for text in rows.chain(step.docstring.clone()) {
+        redactor.learn_from_output(text.as_bytes());
+    }
+}
+
+/// The error about a feature without the passwords of its steps: it may quote a step or the name of an example.
+pub(super) fn hide_in_error(error: SpecError, feature: &gherkin::Feature) -> SpecError {
+    let SpecError::Form { place, problem } = error else { return error };
+    let redactor = Redactor::default();
+    let scenarios = feature.rules.iter().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios);
+    scenarios.flat_map(|scenario| &scenario.steps).for_each(|step| teach_step(step, &redactor));
+    SpecError::Form { place, problem: redactor.text(&problem) }
+}
