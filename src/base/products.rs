@@ -1,7 +1,7 @@
 //! The names of Redis and of the products that can take its place. No other module lists them.
 
 /// Redis and its forks. They share its settings, and name their programs alike: `valkey-server`, `keydb-cli`.
-const FORKS: [&str; 4] = ["redis", "valkey", "keydb", "redict"];
+pub(crate) const FORKS: [&str; 4] = ["redis", "valkey", "keydb", "redict"];
 /// Servers that speak the protocol of Redis and are configured differently.
 const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
 /// The URL schemes of client libraries. With an `s` at the end they mean TLS.

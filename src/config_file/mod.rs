@@ -28,7 +28,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-pub(crate) use systems::{Source, Systems, not_one_project};
+pub(crate) use systems::{Source, Systems, not_one_project, not_under_start};
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";

@@ -19,6 +19,8 @@ pub(crate) struct Systems {
     pub(crate) variants: BTreeMap<String, BTreeMap<String, Source>>,
     /// The Markdown files of each system that has an entry.
     pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
+    /// The only workloads that start beside Redis, for each system that names them.
+    pub(crate) start: BTreeMap<String, Vec<String>>,
 }
 
 /// The arguments with which `verify PATH` would test the same manifests.
@@ -53,6 +55,11 @@ fn items_or<T: Clone + From<String>>(key: Option<&Texts>, others: &[T]) -> Vec<T
         Some(Texts::Several(texts)) => texts.iter().cloned().map(T::from).collect(),
         Some(Texts::Number(number)) => vec![number.to_string().into()],
     }
+}
+
+/// A list whose items are all commented out is empty, and not left out.
+fn empty_if_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+    Ok(Some(items_or(Option::<Texts>::deserialize(deserializer)?.as_ref(), &[])))
 }
 
 /// Adds the keys of a [`Source`] to a struct. With `#[serde(flatten)]` an error would lose its line.
@@ -108,6 +115,10 @@ with_source! {
         /// The Markdown files that make the promises.
         #[serde(default)]
         documents: Vec<PathBuf>,
+        /// The only workloads and Jobs that start beside Redis, each as NAME, KIND/NAME or NAMESPACE/NAME. Without this key, all start.
+        #[serde(default, deserialize_with = "empty_if_null")]
+        #[schemars(with = "Option<Texts>")]
+        start: Option<Vec<String>>,
         /// Other forms of the manifests, by the names that steps use.
         #[serde(default)]
         variants: BTreeMap<String, Variant>,
@@ -125,13 +136,15 @@ impl<'de> Deserialize<'de> for Systems {
         for (name, entry) in BTreeMap::<String, Entry>::deserialize(deserializer)? {
             let source = entry.source(&Source::default());
             let variants: BTreeMap<_, _> = entry.variants.iter().map(|(name, variant)| (name.clone(), variant.source(&source))).collect();
+            let has_only_documents = source == Source::default() && variants.is_empty() && entry.start.is_none();
             match (entry.features, source.manifests.last().cloned()) {
                 (Some(features), Some(manifests)) => {
                     systems.own.insert(name.clone(), SystemPaths { features, manifests });
                     systems.sources.insert(name.clone(), source);
                     systems.variants.insert(name.clone(), variants);
+                    systems.start.extend(entry.start.map(|start| (name.clone(), start)));
                 }
-                (None, None) if !entry.documents.is_empty() && source == Source::default() && variants.is_empty() => {}
+                (None, None) if !entry.documents.is_empty() && has_only_documents => {}
                 (Some(_), None) => return Err(D::Error::missing_field("manifests")),
                 (None, _) => return Err(D::Error::missing_field("features")),
             }
@@ -210,4 +223,9 @@ impl Source {
 pub(crate) fn not_one_project(paths: &[PathBuf], with: &str) -> Option<String> {
     let other = paths.iter().find(|path| paths.len() > 1 && !is_compose_file(path))?;
     Some(format!("only Compose files can be merged, and {} is none; name one path, and the others under {with}", other.display()))
+}
+
+/// The message for a step or a command that needs a workload which may not start.
+pub(crate) fn not_under_start(workload: &str) -> String {
+    format!("{workload} is not started; add it to `start` of this system in the config file")
 }

@@ -129,7 +129,8 @@ impl<'o> Sign<'o> {
             SignKind::Restarts(_) if self.observation.before.view.members.iter().any(|old| self.restarts_in(old) > Some(0)) => false,
             // The result of an event at a limit says how Redis ended.
             SignKind::Restarts(restarted) => {
-                restarted.count <= self.hits() || self.hits() > 0 && event.is_some_and(|event| event.traits().fills.is_some())
+                restarted.count <= self.hits() + self.stops()
+                    || self.hits() > 0 && event.is_some_and(|event| event.traits().fills.is_some())
             }
         }
     }
@@ -152,6 +153,12 @@ impl<'o> Sign<'o> {
             }
             _ => false,
         }
+    }
+
+    /// How often a procedure stopped its container.
+    fn stops(&self) -> u64 {
+        let pods = self.observation.faults.iter().flat_map(|fault| &fault.stops);
+        pods.filter(|pod| self.member.is_some_and(|member| member.pod == **pod)).count() as u64
     }
 
     /// How many faults hit its pod, and not an earlier one of that name. Each may restart its containers once.

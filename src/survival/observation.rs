@@ -230,6 +230,9 @@ pub(crate) struct Fault {
     /// The pod and name of each container that ran until the end of its grace period.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) overdue: Vec<(String, String)>,
+    /// The pod of each container that a procedure stopped or restarted, once for each time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) stops: Vec<String>,
 }
 
 /// What happened while a master was away.

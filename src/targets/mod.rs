@@ -296,6 +296,12 @@ pub trait Target: Send + Sync {
     /// Sends the signal to the container's main process from its node.
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError>;
 
+    /// While restarts are suspended, a container that ends stays down in its pod. Afterwards it starts without a back-off.
+    async fn suspend_restarts(&self, _container: &ContainerRef, _are_suspended: bool) -> Result<(), TargetError> {
+        let reason = "a kubelet restarts every container that ends; use the target local or docker".into();
+        Err(Unsupported { capability: Capability::Field("stopped containers".into()), reason }.into())
+    }
+
     /// Stops every process of the container (SIGSTOP); its sockets stay open.
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError>;
 

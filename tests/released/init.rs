@@ -32,3 +32,12 @@ fn the_keys_of_a_system_and_its_variants_still_choose_the_manifests() {
     let output = shop::run(shop::folder().path(), &format!("redis-conformance verify shop --config '{}' 2>&1", file.display()));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
+
+#[test]
+fn the_key_start_is_still_read() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    for start in ["[]", "web", "[web, Job/seed]"] {
+        fs::write(&file, format!("systems: {{shop: {{features: ., manifests: ., start: {start}}}}}")).expect("written");
+        Config::read(file.path()).expect("a config");
+    }
+}

@@ -3,6 +3,7 @@
 mod draft;
 mod feature;
 mod links;
+mod start;
 mod statements;
 mod usual;
 mod words;
@@ -89,6 +90,8 @@ struct Example<'f> {
     /// What tells it from the other Redis of its system.
     name: String,
     topology: Topology,
+    /// The key `start` of its system.
+    start: String,
 }
 
 impl Init {
@@ -215,7 +218,7 @@ impl Init {
         ];
         let keys = keys.iter().filter(|(_, value)| !value.is_null() && value.as_array().is_none_or(|items| !items.is_empty()));
         let lines: Vec<String> = keys.map(|(key, value)| format!("    {key}: {value}\n")).collect();
-        format!("systems:\n  {system}:\n    features: {}\n{}{remark}", text(Path::new(feature)), lines.concat())
+        format!("systems:\n  {system}:\n    features: {}\n{}{remark}{}", text(Path::new(feature)), lines.concat(), example.start)
     }
 }
 
@@ -263,7 +266,7 @@ impl<'f> Example<'f> {
             is_cluster: redis.is_cluster(),
             is_compose: set.get(key)?.is_of_compose(),
         };
-        Some(Self { found, name, topology })
+        Some(Self { found, name, topology, start: start::key(set, roles) })
     }
 }
 

@@ -91,7 +91,7 @@ pub(super) struct Verify {
     #[arg(long, conflicts_with = "namespace")]
     keep: bool,
 
-    /// Start nothing. Name every unknown step, missing section and missing object, and exit with 2 if there is one.
+    /// Start nothing, and list what a run would start. Name every unknown step, missing section and missing object, and exit with 2 if there is one.
     #[arg(long, conflicts_with_all = ["request", "keep", "reports", "format"])]
     pub(super) dry_run: bool,
 
@@ -266,8 +266,8 @@ impl Verify {
             for subject in subjects {
                 let own: Vec<Case> = cases.iter().filter(|case| Arc::ptr_eq(&case.subject, subject)).cloned().collect();
                 let coverage = Coverage::of(&subject.system, documents.remove(&subject.system.name).unwrap_or_default());
-                subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
                 mistakes.extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
+                subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
             }
             let count =
                 |is_draft: bool| cases.iter().filter(|case| case.repetition == 1 && case.scenario.steps.is_empty() == is_draft).count();

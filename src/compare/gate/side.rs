@@ -136,7 +136,7 @@ impl<'a> Side<'a> {
     pub(super) fn settings(&self) -> String {
         let programs =
             self.config.images.iter().map(|(image, program)| (image, program.strip_prefix(&self.version.top_of_base).unwrap_or(program)));
-        digest((programs.collect::<Vec<_>>(), &self.config.uses))
+        digest((programs.collect::<Vec<_>>(), &self.config.uses, &self.config.systems.start))
     }
 
     /// Renders the named manifests and these candidates, with these of their releases.

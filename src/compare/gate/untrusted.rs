@@ -56,6 +56,7 @@ pub(super) fn confine(
         held_back.extend((old[key] != new[key] && !new[key].is_null()).then_some(key));
         new[key] = old[key].clone();
     }
+    held_back.extend(hold_back_start(base, &mut new).then_some("start"));
     changes.undecided.extend(held_back.iter().map(|key| format!("the change to `{key}` in {} was not used; {REMEDY}", name.display())));
     for (config, file) in [&mut old, &mut new].into_iter().zip(&files) {
         for program in config.get_mut("images").and_then(Value::as_object_mut).into_iter().flatten().map(|(_, program)| program) {
@@ -67,6 +68,27 @@ pub(super) fn confine(
         remove(file).and_then(|()| fs::write(file, config.to_string())).context("the config file cannot be copied")?;
     }
     Ok(())
+}
+
+/// Gives each system the base's `start`, if the change lets more start. Returns whether it does.
+fn hold_back_start(base: &Config, changed: &mut Value) -> bool {
+    let mut starts_more = false;
+    for (name, allowed) in &base.systems.start {
+        let Some(system) = changed.get_mut("systems").and_then(|systems| systems.get_mut(name)?.as_object_mut()) else { continue };
+        if !system.get("start").is_some_and(|start| names_only(start, allowed)) {
+            system.insert("start".into(), json!(allowed));
+            starts_more = true;
+        }
+    }
+    starts_more
+}
+
+fn names_only(start: &Value, allowed: &[String]) -> bool {
+    match start {
+        Value::Array(names) => names.iter().all(|name| names_only(name, allowed)),
+        Value::String(name) => allowed.contains(name),
+        other => other.is_null() || allowed.contains(&other.to_string()),
+    }
 }
 
 /// Gives shell steps the base's version of every file that they might run. A file that pods need stays, and then no shell step runs.

@@ -1,5 +1,6 @@
 //! Finds the Redis in a set of objects: who is who, which objects it needs, and stand-ins for what the files lack.
 
+mod beside;
 pub(super) mod concern;
 pub(super) mod difference;
 pub(super) mod ends;

@@ -7,6 +7,7 @@ mod passwords;
 mod sharing;
 mod starts;
 mod subject;
+mod workloads;
 
 use crate::{
     manifest::{Object, Roles},

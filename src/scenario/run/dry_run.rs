@@ -3,29 +3,41 @@
 use super::binding::{Needs, described, hiding_definitions, needed_objects};
 use crate::{
     base::redact::Redactor,
-    manifest::{ManifestSet, Place},
+    config_file::not_under_start,
+    manifest::{ManifestSet, Place, Workload},
     plan::spec::{
         Coverage, Line, Property, SpecError,
         definitions::{self, Definition},
     },
     scenario::{
         case::{Case, Subject, Variant},
-        steps::{resolve, stage::variants::derivable},
+        steps::{
+            resolve,
+            stage::{services::services, variants::derivable},
+        },
     },
 };
 use cucumber::gherkin::{Step, StepType};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},
     sync::Arc,
 };
 
 /// The mistakes in these cases of one subject, in the order of their lines. Each message begins with its file and line.
+/// The subject gets a remark with the workloads that a run would start.
 ///
 /// # Errors
 /// The features cannot be read again.
 pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Coverage) -> Result<Vec<String>, SpecError> {
     let own = definitions::of(&subject.system.documents)?;
-    let mut run = DryRun { subject, own: &own, known: HashMap::new(), redactor: Redactor::default(), found: BTreeMap::new() };
+    let mut run = DryRun {
+        subject,
+        own: &own,
+        known: HashMap::new(),
+        redactor: Redactor::default(),
+        found: BTreeMap::new(),
+        started: BTreeMap::new(),
+    };
     let set = match subject.manifests().await {
         Ok(set) => Some(set),
         Err(error) => {
@@ -35,11 +47,18 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
     };
     subject.teach_secrets(&run.redactor);
     set.iter().for_each(|set| set.teach_secrets(&run.redactor));
+    if let Some(set) = &set {
+        for case in cases {
+            run.record_start(case, ".", set).await;
+        }
+        run.check_start(set).await;
+    }
     // An operator makes the objects of its Redis only when it runs.
     let set = set.filter(|_| subject.untested().is_empty());
     for case in cases {
         run.scenario(case, set.as_ref()).await;
     }
+    run.remark_on_start();
     for definition in &own {
         for step in definition.constant_steps().filter(|step| !own.iter().any(|other| other.matches(step))) {
             run.objects_of(step, &[Line::of(step, &definition.place.file)]);
@@ -59,6 +78,17 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
     Ok(run.found.values().map(|message| run.redactor.text(message)).collect())
 }
 
+/// The workload that a step needs for this name and that the key `start` leaves out.
+fn not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
+    let name = name.split(':').next()?;
+    let is_needed = |workload: &Workload<'_>| match kind {
+        "Service" => workload.lasts() && services(set, workload).any(|service| service.is_called(name)),
+        _ => matches!(kind, "workload" | "Job") && workload.object.is_called(name),
+    };
+    let left_out = case.not_started(set);
+    set.workloads().filter(|workload| left_out.contains(&workload.object.key())).find(is_needed).map(|workload| workload.object.subject())
+}
+
 struct DryRun<'a> {
     subject: &'a Subject,
     own: &'a [Definition],
@@ -67,6 +97,8 @@ struct DryRun<'a> {
     redactor: Redactor,
     /// By its place and its first line: a wrong step of a definition is one mistake, however often it is used.
     found: BTreeMap<(Place, String), String>,
+    /// The workloads that start: by the variant, and by the properties of a case that decide them.
+    started: BTreeMap<(String, [bool; 3]), Vec<String>>,
 }
 
 impl DryRun<'_> {
@@ -76,7 +108,41 @@ impl DryRun<'_> {
     }
 
     fn add_step(&mut self, lines: &[Line], problem: &str) {
+        lines.iter().for_each(|line| self.redactor.learn_from_step(&line.text));
         self.add(lines.last().map(|line| line.place.clone()).unwrap_or_default(), described(lines, problem));
+    }
+
+    async fn record_start(&mut self, case: &Case, variant: &str, set: &ManifestSet) {
+        let properties = [case.tests_one_redis(), case.runs_applications(), case.tagged_event().is_some()];
+        if let Entry::Vacant(entry) = self.started.entry((variant.to_owned(), properties)) {
+            entry.insert(case.started(set).await);
+        }
+    }
+
+    fn remark_on_start(&self) {
+        let names: BTreeSet<&str> = self.started.values().flatten().map(String::as_str).collect();
+        if !names.is_empty() {
+            self.subject.remark(format!("a run of {} starts: {}", self.subject.system.name, Vec::from_iter(names).join(", ")));
+        }
+    }
+
+    /// Records each name under `start` that is no workload of the manifests or of a variant.
+    async fn check_start(&mut self, own_set: &Arc<ManifestSet>) {
+        let system = &self.subject.system.name;
+        let Some(names) = self.subject.config.systems.start.get(system) else { return };
+        let mut sets = vec![Arc::clone(own_set)];
+        for variant in self.subject.variant_names() {
+            if let Variant::Overlay(_, Ok(set)) = self.subject.variant(&variant).await {
+                sets.push(set);
+            }
+        }
+        for name in names {
+            if !sets.iter().flat_map(|set| &set.objects).any(|object| object.is_called(name) && object.starts_pods()) {
+                let problem =
+                    format!("systems.{system}.start in the config file: the manifests have no workload {name}; correct or remove it");
+                self.add(Place::default(), problem);
+            }
+        }
     }
 
     /// Follows the manifests that the steps speak of. Where they are not known, no object counts as missing.
@@ -90,6 +156,9 @@ impl DryRun<'_> {
             for (kind, name) in self.objects_of(step, &lines) {
                 if kind == "variant" {
                     set = self.variant(&name, own_set).await.inspect_err(|problem| self.add_step(&lines, problem)).unwrap_or_default();
+                    if let Some(set) = &set {
+                        self.record_start(case, &name, set).await;
+                    }
                 } else if kind == "file" {
                     let root = self.subject.config.root();
                     if !has_more && !root.join(&name).exists() {
@@ -97,6 +166,8 @@ impl DryRun<'_> {
                     }
                 } else if let Some(Err(missing)) = set.as_ref().filter(|_| !has_more).map(|set| resolve(set, kind, &name)) {
                     self.add_step(&lines, &missing.to_string());
+                } else if let Some(workload) = set.as_ref().and_then(|set| not_started(case, set, kind, &name)) {
+                    self.add_step(&lines, &not_under_start(&workload));
                 }
             }
             has_more |= Property::MayAddObjects.is_of(step);

@@ -1,6 +1,6 @@
 //! A `kubectl` for a person: a runbook's own, at a path that can be called from any terminal of this machine.
 
-use super::{RunbookError, server::Server};
+use super::{RunbookError, scope::Scope, server::Server};
 use crate::{manifest::LoadOptions, targets::Target};
 use std::{
     path::{Path, PathBuf},
@@ -25,7 +25,8 @@ impl Front {
     pub(crate) async fn open_with(target: Arc<dyn Target>, room: &Path, name: &str, options: LoadOptions) -> Result<Self, RunbookError> {
         let no_room = |cause| RunbookError::NoRoom { room: room.to_owned(), cause };
         let program = std::env::current_exe().map_err(no_room)?;
-        let server = Server::start(target, room, name, &program, options).await.map_err(no_room)?;
+        let scope = Scope { is_on_this_machine: true, ..Scope::without_manifests(options) };
+        let server = Server::start(target, room, name, &program, scope).await.map_err(no_room)?;
         Ok(Self { server })
     }
 

@@ -1,12 +1,15 @@
-//! The program behind the name `kubectl` in a runbook, and of what `verify --keep` keeps: hands its arguments to the harness and shows what comes back.
+//! The program behind `kubectl` and the other tools in a runbook, and of what `verify --keep` keeps: hands its arguments to the harness and shows what comes back.
 //!
 //! It understands nothing itself, so that parsing, printing and refusing are in one place.
 
-use super::wire::{self, Header, SOCKET, SOCKET_FILE, Tag};
+use super::{
+    tools::Tool,
+    wire::{self, Header, SOCKET, SOCKET_FILE, Tag},
+};
 use nix::sys::stat::{Mode, umask};
 use std::{
     env,
-    ffi::{OsStr, OsString},
+    ffi::OsString,
     fs::File,
     io::{self, Read, Write},
     os::{fd::AsRawFd, unix::net::UnixStream},
@@ -18,10 +21,15 @@ use std::{
 /// What a shell reports of a program that wrote to a closed pipe: 128 + SIGPIPE, as the real `kubectl` ends.
 const CLOSED_PIPE: u8 = 141;
 
-/// Whether this program was started under the name `kubectl`.
+/// Whether this program was started under the name of a runbook's tool, such as `kubectl`.
 #[must_use]
 pub fn is_called() -> bool {
-    env::args_os().next().is_some_and(|name| Path::new(&name).file_name() == Some(OsStr::new("kubectl")))
+    Tool::named(&own_name()).is_some()
+}
+
+fn own_name() -> String {
+    let path = PathBuf::from(env::args_os().next().unwrap_or_default());
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Carries out one call and ends as it ended.
@@ -38,9 +46,10 @@ pub fn main() -> ExitCode {
 
 /// Gives the call's exit code, or a message for the user.
 fn call() -> Result<u8, String> {
+    let program = own_name();
     let outside = || {
         format!(
-            "this kubectl is redis-conformance and works in its runbooks only ({SOCKET} is not set), or by the whole path that `verify --keep` prints; call the real one by its path"
+            "this {program} is redis-conformance and works in its runbooks only ({SOCKET} is not set), or by the whole path that `verify --keep` prints"
         )
     };
     let broken_off = |error: io::Error| format!("the harness broke off before this call was done: {error}");
@@ -51,7 +60,8 @@ fn call() -> Result<u8, String> {
     let mask = umask(Mode::empty());
     umask(mask);
     let cwd = env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
-    let mut line = serde_json::to_vec(&Header { argv, cwd, umask: mask.bits() as u32 }).map_err(|error| broken_off(error.into()))?;
+    let mut line =
+        serde_json::to_vec(&Header { program, argv, cwd, umask: mask.bits() as u32 }).map_err(|error| broken_off(error.into()))?;
     line.push(b'\n');
     let mut stream = connect(&socket).map_err(|error| format!("the harness does not answer at {}: {error}", socket.display()))?;
     stream.write_all(&line).map_err(broken_off)?;

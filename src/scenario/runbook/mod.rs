@@ -1,17 +1,21 @@
-//! Runs runbooks as written: blocks of Markdown under bash, with a `kubectl` on their PATH that maps to the target's verbs.
+//! Runs runbooks as written: blocks of Markdown under bash, with a `kubectl` and a `docker` on their PATH that map to the target's verbs.
 //!
 //! It judges nothing: what a block printed and how it ended goes back to the step that asked.
 
 mod blocks;
 mod front;
+mod isolation;
 pub mod kubectl;
 mod output;
 mod run;
+mod scope;
 mod server;
+mod tools;
 mod verbs;
 mod wire;
 
 pub use blocks::{Block, Document, MarkdownError, Row, Table};
 pub use front::Front;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
+pub(crate) use scope::Scope;
 pub use server::{KubectlCall, Trouble};

@@ -1,8 +1,10 @@
-//! Runs one block under bash, with our `kubectl` first on its PATH.
+//! Runs one block under bash, with our tools first on its PATH.
 
 use super::{
     blocks::Block,
+    isolation::Isolation,
     output::Bounded,
+    scope::Scope,
     server::{KubectlCall, Server, Trouble},
     wire::{SOCKET, SOCKET_FILE},
 };
@@ -33,6 +35,9 @@ use tokio::{
 const GRACE: Duration = Duration::from_secs(1);
 /// A runbook that reaches another kubectl than ours, by its full path, must not find the user's own cluster.
 const NO_CLUSTER: &str = "/dev/null";
+/// Why a block has no verdict if a real client has connected to the address that it was given.
+const REAL_CLIENT: &str = "a program of this machine tried to reach Docker or a cluster and was refused; \
+    call `docker` and `kubectl` by these names, which act on the scenario";
 /// Where the block's own shell is to note the line that failed.
 const FAILED_LINE: &str = "REDIS_CONFORMANCE_FAILED_LINE";
 
@@ -102,6 +107,8 @@ pub struct RunbookOutput {
     pub calls: Vec<KubectlCall>,
     /// What was changed in the block before it ran, one sentence each.
     pub edits: Vec<String>,
+    /// The refusal of a program that is not built in.
+    refusal: Option<Trouble>,
 }
 
 impl RunbookOutput {
@@ -130,7 +137,7 @@ impl RunbookOutput {
     /// The first call whose failure is not the runbook's fault.
     #[must_use]
     pub fn trouble(&self) -> Option<&Trouble> {
-        self.calls.iter().find_map(|call| call.trouble.as_ref())
+        self.calls.iter().find_map(|call| call.trouble.as_ref()).or(self.refusal.as_ref())
     }
 }
 
@@ -139,7 +146,7 @@ impl RunbookOutput {
 pub struct Runbook {
     room: PathBuf,
     program: PathBuf,
-    options: LoadOptions,
+    scope: Scope,
 }
 
 impl Runbook {
@@ -148,13 +155,13 @@ impl Runbook {
     /// # Errors
     /// [`RunbookError::NoRoom`] where this program's path cannot be found.
     pub fn new(room: impl Into<PathBuf>) -> Result<Self, RunbookError> {
-        Self::with_options(room.into(), LoadOptions::of_library())
+        Self::within(room.into(), Scope::without_manifests(LoadOptions::of_library()))
     }
 
-    /// The same with the options by which `kubectl apply -k` reads manifests.
-    pub(crate) fn with_options(room: PathBuf, options: LoadOptions) -> Result<Self, RunbookError> {
+    /// The same for the blocks of a scenario.
+    pub(crate) fn within(room: PathBuf, scope: Scope) -> Result<Self, RunbookError> {
         let program = std::env::current_exe().map_err(|cause| RunbookError::NoRoom { room: room.clone(), cause })?;
-        Ok(Self { room, program, options })
+        Ok(Self { room, program, scope })
     }
 
     /// Takes another program as `kubectl`.
@@ -181,7 +188,7 @@ impl Runbook {
         let bash = which::which("bash").map_err(RunbookError::NoBash)?;
         let no_room = |cause| RunbookError::NoRoom { room: self.room.clone(), cause };
         let no_shell = |cause| RunbookError::NoShell { block: block.place.to_string(), directory: directory.to_owned(), cause };
-        let server = Server::start(target, &self.room, "runbook", &self.program, self.options.clone()).await.map_err(no_room)?;
+        let server = Server::start(target, &self.room, "runbook", &self.program, self.scope.clone()).await.map_err(no_room)?;
         let failed_line = server.file("failed-line");
         let begun = Instant::now();
         let mut command = Command::new(bash);
@@ -189,7 +196,15 @@ impl Runbook {
         command.env_remove("BASH_ENV").env("KUBECONFIG", NO_CLUSTER).envs(env).env("PATH", path_with(&server.file("bin")));
         command.env(SOCKET, server.file(SOCKET_FILE)).env(FAILED_LINE, &failed_line).current_dir(directory);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
-        let mut child = command.spawn().map_err(no_shell)?;
+        let isolation = match self.scope.is_on_this_machine {
+            true => None,
+            false => Some(Isolation::of(&mut command, &server).await.map_err(no_room)?),
+        };
+        let spawned = match &isolation {
+            Some(isolation) => isolation.spawn(&mut command, &self.program),
+            None => command.spawn(),
+        };
+        let mut child = spawned.map_err(no_shell)?;
         let group = Group::of(&child);
         let mut readers = JoinSet::new();
         let stdout = child.stdout.take().map(|stream| keep(&mut readers, stream));
@@ -207,6 +222,7 @@ impl Runbook {
             took: begun.elapsed(),
             calls: server.calls(),
             edits: block.edits.clone(),
+            refusal: isolation.filter(Isolation::has_refused).map(|_| Trouble::Broken(REAL_CLIENT.into())),
         })
     }
 }

@@ -3,13 +3,12 @@
 use super::{
     kubectl::short_path,
     output::Bounded,
-    verbs::{self, Call, Halt},
+    scope::Scope,
+    tools::Tool,
+    verbs::{self, Call, Halt, Lifecycle},
     wire::{self, Header, LONGEST, SOCKET_FILE, Tag},
 };
-use crate::{
-    manifest::LoadOptions,
-    targets::{Applied, Target, TargetError, Unsupported},
-};
+use crate::targets::{Applied, Target, TargetError, Unsupported};
 use std::{
     fmt, fs, io,
     os::unix::{
@@ -30,9 +29,10 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-/// One call of `kubectl` that a runbook made.
+/// One call of `kubectl`, or of another built-in tool, that a runbook made.
 #[derive(Clone, Debug)]
 pub struct KubectlCall {
+    pub(crate) program: String,
     /// The words after `kubectl`.
     pub argv: Vec<String>,
     /// Its exit code; nothing where its caller went away before its end.
@@ -45,6 +45,7 @@ pub struct KubectlCall {
     pub trouble: Option<Trouble>,
     /// What it came to, if it has applied objects.
     pub applied: Applied,
+    pub(crate) lifecycle: Lifecycle,
 }
 
 /// Why a call failed that the document may have right: then the step must not say that the runbook does not work.
@@ -54,7 +55,7 @@ pub enum Trouble {
     Unsupported(Unsupported),
     /// Our `kubectl` does not know the verb or flag; the words say which.
     NotCarriedOut(String),
-    /// The target or this machine does not work; the chain of causes.
+    /// The target or this machine does not work, or the call was refused; the reason.
     Broken(String),
 }
 
@@ -70,7 +71,7 @@ impl fmt::Display for Trouble {
 
 impl fmt::Display for KubectlCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "kubectl {} → ", self.argv.join(" "))?;
+        write!(f, "{} {} → ", self.program, self.argv.join(" "))?;
         match self.code {
             Some(code) => write!(f, "{code}")?,
             None => f.write_str("its caller went away")?,
@@ -88,13 +89,15 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Begins to listen in a new directory within `room`, whose name begins with `name` and where `bin/kubectl` leads to `program`.
-    pub(super) async fn start(target: Arc<dyn Target>, room: &Path, name: &str, program: &Path, options: LoadOptions) -> io::Result<Self> {
+    /// Begins to listen in a new directory within `room`, whose name begins with `name` and where each tool in `bin` leads to `program`.
+    pub(super) async fn start(target: Arc<dyn Target>, room: &Path, name: &str, program: &Path, scope: Scope) -> io::Result<Self> {
         let (room, name, program) = (room.to_owned(), name.to_owned(), program.to_owned());
-        let prepared = tokio::task::spawn_blocking(move || prepare(&room, &name, &program)).await;
+        let mut tools = Tool::all();
+        tools.retain(|(_, tool)| *tool == Tool::Kubectl || !scope.is_on_this_machine);
+        let prepared = tokio::task::spawn_blocking(move || prepare(&room, &name, &program, &tools)).await;
         let (room, listener) = prepared.map_err(io::Error::other)??;
         let calls = Arc::new(Mutex::new(Vec::new()));
-        let listening = tokio::spawn(listen(UnixListener::from_std(listener)?, target, Arc::clone(&calls), options));
+        let listening = tokio::spawn(listen(UnixListener::from_std(listener)?, target, Arc::clone(&calls), scope));
         Ok(Self { room, calls, listening })
     }
 
@@ -120,12 +123,12 @@ impl Drop for Server {
 }
 
 /// The directory of one server, and the socket in it; nothing stays behind where it fails.
-fn prepare(room: &Path, name: &str, program: &Path) -> io::Result<(PathBuf, net::UnixListener)> {
+fn prepare(room: &Path, name: &str, program: &Path, tools: &[(String, Tool)]) -> io::Result<(PathBuf, net::UnixListener)> {
     // A link into nothing would let the next kubectl on the PATH speak, to a cluster that is not meant.
     fs::metadata(program)?;
     let room = own_directory(room, name)?;
     let bound = fs::create_dir(room.join("bin"))
-        .and_then(|()| symlink(program, room.join("bin/kubectl")))
+        .and_then(|()| tools.iter().try_for_each(|(name, _)| symlink(program, room.join("bin").join(name))))
         .and_then(|()| short_path(&room.join(SOCKET_FILE)))
         .and_then(|(path, _directory)| net::UnixListener::bind(path));
     match bound.and_then(|listener| listener.set_nonblocking(true).map(|()| listener)) {
@@ -151,14 +154,14 @@ fn own_directory(room: &Path, name: &str) -> io::Result<PathBuf> {
     }
 }
 
-async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, options: LoadOptions) {
+async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, scope: Scope) {
     // Dropped with this task, and then every call that is under way ends too.
     let mut serving = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    serving.spawn(serve(stream, Arc::clone(&target), Arc::clone(&calls), options.clone()));
+                    serving.spawn(serve(stream, Arc::clone(&target), Arc::clone(&calls), scope.clone()));
                 }
                 Err(error) => tracing::warn!(%error, "a call of kubectl was not accepted"),
             },
@@ -169,7 +172,7 @@ async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mute
     }
 }
 
-async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, options: LoadOptions) {
+async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, scope: Scope) {
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let mut line = String::new();
@@ -184,26 +187,46 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
     let begun = Instant::now();
     let (said, to_say) = mpsc::channel(16);
     let (pieces, input) = mpsc::channel(4);
-    let mut call = Call { target, cwd: header.cwd, umask: header.umask, said, input, applied: Applied::default(), options };
+    let mut call = Call {
+        target,
+        cwd: header.cwd,
+        umask: header.umask,
+        said,
+        input,
+        applied: Applied::default(),
+        lifecycle: Lifecycle::default(),
+        scope,
+    };
     let mut stderr = Bounded::default();
     let ended = tokio::select! {
         ended = async {
             let work = async {
-                let result = verbs::carry_out(&mut call, &header.argv).await;
-                let applied = std::mem::take(&mut call.applied);
+                let result = verbs::carry_out(&mut call, &header.program, &header.argv).await;
+                let effects = (std::mem::take(&mut call.applied), std::mem::take(&mut call.lifecycle));
                 drop(call);
-                (result, applied)
+                (result, effects)
             };
             let (result, sent) = tokio::join!(work, send(to_say, writer, &mut stderr));
             sent.ok().map(|writer| (result, writer))
         } => ended,
         () = receive(reader, pieces) => None,
     };
-    let record = |code, stderr: &Bounded, trouble, applied| {
-        let done = KubectlCall { argv: header.argv, code, took: begun.elapsed(), stderr: stderr.text(), trouble, applied };
+    let record = |code, stderr: &Bounded, trouble, (applied, lifecycle)| {
+        let done = KubectlCall {
+            program: header.program,
+            argv: header.argv,
+            code,
+            took: begun.elapsed(),
+            stderr: stderr.text(),
+            trouble,
+            applied,
+            lifecycle,
+        };
         calls.lock().unwrap_or_else(PoisonError::into_inner).push(done);
     };
-    let Some(((result, applied), mut writer)) = ended else { return record(None, &stderr, None, Applied::default()) };
+    let Some(((result, effects), mut writer)) = ended else {
+        return record(None, &stderr, None, (Applied::default(), Lifecycle::default()));
+    };
     let (words, code) = match &result {
         Ok(()) => (String::new(), 0),
         Err(Halt::Silent(code)) => (String::new(), *code),
@@ -211,7 +234,7 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
     };
     stderr.write(words.as_bytes());
     // The block can end as soon as the caller has the exit code, and its calls are read then.
-    record(Some(code), &stderr, result.err().and_then(trouble_of), applied);
+    record(Some(code), &stderr, result.err().and_then(trouble_of), effects);
     let answer = async {
         frames(&mut writer, Tag::Err, words.as_bytes()).await?;
         frames(&mut writer, Tag::Exit, &[code]).await
@@ -224,7 +247,7 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
 fn trouble_of(halt: Halt) -> Option<Trouble> {
     match halt {
         Halt::NotCarriedOut { what, .. } => Some(Trouble::NotCarriedOut(what)),
-        Halt::Here(words) => Some(Trouble::Broken(words)),
+        Halt::Here(words) | Halt::Refused(words) => Some(Trouble::Broken(words)),
         Halt::Target(TargetError::Unsupported(unsupported)) => Some(Trouble::Unsupported(unsupported)),
         Halt::Target(TargetError::Broken { doing, cause }) => Some(Trouble::Broken(format!("{doing}: {cause:#}"))),
         _ => None,

@@ -13,6 +13,8 @@ pub(super) const LONGEST: usize = 1 << 20;
 /// The first line of a call, as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Header {
+    /// The name by which it was called.
+    pub(super) program: String,
     /// The arguments, without the program's name.
     pub(super) argv: Vec<String>,
     /// Where it was called: relative paths mean this.

@@ -88,6 +88,8 @@ pub(super) enum Barrier {
     Nodes(Vec<String>),
     /// They stay frozen, and are replaced when the fault is healed.
     Frozen,
+    /// A procedure has stopped this container, and its restarts are suspended.
+    Suspended(ContainerRef),
 }
 
 /// Sends PING from within a container. A refusal is an answer; only silence is none.

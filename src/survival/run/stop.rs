@@ -11,7 +11,7 @@ use crate::{
         fault::{Deletion, FaultError},
         view::Member,
     },
-    targets::{Capability, TargetError},
+    targets::{Capability, ContainerRef, TargetError},
 };
 use futures::future::try_join_all;
 use serde_json::Value;
@@ -47,11 +47,23 @@ impl Run {
     pub(super) async fn lift_barrier(&self, members: &[Member], barrier: Barrier) -> Result {
         let target = self.target();
         match barrier {
+            Barrier::Suspended(container) => Ok(target.suspend_restarts(&container, false).await?),
             Barrier::Workload(None) => Ok(()),
             Barrier::Workload(Some(suspension)) => self.during(fault::resume_replacement(target, &suspension)).await,
             Barrier::Nodes(nodes) => self.during(try_join_all(nodes.iter().map(|node| fault::uncordon_node(target, node)))).await.map(drop),
             Barrier::Frozen if self.restarts_in_place(&members[0])? => self.kill(members).await,
             Barrier::Frozen => self.delete(members, Deletion::ByForce).await,
+        }
+    }
+
+    /// Records that a procedure has stopped or started a container. In between, a server counts as under the fault `stopped`.
+    pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
+        self.lasting.borrow_mut().retain(|(_, fault)| !matches!(fault, Lasting::Away(Barrier::Suspended(held)) if held == container));
+        let mut members = self.view().members;
+        members.retain(|member| member.pod == container.pod);
+        if is_stopped && !members.is_empty() {
+            self.update_fault(|fault| fault.stops.push(container.pod.clone()));
+            self.hold(&members, Lasting::Away(Barrier::Suspended(container.clone())));
         }
     }
 

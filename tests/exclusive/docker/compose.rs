@@ -209,3 +209,40 @@ fn in_docker_compose_hosts_resolve_as_their_clients_say() {
     let wrong: Vec<_> = clients.iter().filter(|client| has_answer(client) != client.starts_with("reaches-")).collect();
     assert!(!clients.is_empty() && wrong.is_empty(), "{wrong:?}\n{log}");
 }
+
+#[test]
+#[ignore = "slow: runs Docker Compose"]
+fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() {
+    let _alone = crate::alone();
+    let name = format!("conformance-runbook-{}", std::process::id());
+    let project = Project::new(json!({ "name": name, "services": { "redis": { "image": "redis:7" } } }));
+    project.run("up -d");
+    project.redis("SET order 1");
+    let installed = which::which("docker").expect("Docker");
+    let by_path = format!("{} exec {name}-redis-1", installed.display());
+    let folder = project.folder.path();
+    fs::write(folder.join("redis-conformance.yaml"), "systems: {till: {features: till.feature, manifests: docker-compose.yml}}")
+        .expect("written");
+    for exec in ["docker compose exec -T redis", "docker-compose exec -T redis", &by_path] {
+        let feature = format!(
+            r#"Feature: Clean-up
+            @TILL-1
+            Rule: It empties Redis
+            Scenario: it is run
+              Given Redis runs
+              When "SET order 2" is sent to the master
+              And the document's commands are run
+                """
+                cd "$REPOSITORY_ROOT"
+                {exec} redis-cli FLUSHALL
+                """
+              And "EXISTS order" is sent to the master
+              Then the answer is "0"
+            "#
+        );
+        fs::write(folder.join("till.feature"), feature).expect("written");
+        let output = program(&["verify", "till"]).current_dir(folder).output().expect("the program starts");
+        assert!(output.status.success(), "{}", told(&output));
+        assert_eq!(project.redis("GET order"), "1", "{exec}");
+    }
+}

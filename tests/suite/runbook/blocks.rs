@@ -133,3 +133,18 @@ async fn copy(folder: &Path, into: &Path) {
     let copied = tokio::process::Command::new("cp").arg("-r").arg(folder).arg(into).stdin(Stdio::null()).status().await;
     assert!(copied.expect("cp").success());
 }
+
+#[tokio::test]
+async fn helm_renders_a_chart() {
+    let script = "mkdir -p c/templates; printf 'name: c\\nversion: 1.0.0' > c/Chart.yaml; echo 'a: {{ .Values.a }}' > c/templates/a.yaml
+        echo 'a: given' | helm template c -f -";
+    assert!(Lab::new().out(script).await.contains("a: given"));
+}
+
+#[tokio::test]
+async fn the_clients_of_redis_are_refused() {
+    for client in ["redis-cli", "valkey-cli", "redis-benchmark"] {
+        let (_, error) = Lab::new().fails(&format!("{client} -s \"$LAB/none.sock\" PING")).await;
+        assert!(error.contains(&format!("write `kubectl exec POD -- {client}`")), "{error}");
+    }
+}

@@ -8,6 +8,7 @@ mod dns;
 mod dockerfile;
 mod env_file;
 mod environment;
+mod identity;
 mod merge;
 mod misplaced;
 mod names;
@@ -133,7 +134,9 @@ pub(crate) fn load(
         }
     }
     let services = project.model["services"].clone();
+    let name = text(&project.model, "/name").to_owned();
     let (mut set, untested) = project.into_set(remarks)?;
+    identity::record(&mut set, &name, files, &services);
     development::mark(&mut set, files, &services);
     Ok(Some((set, [unread, untested].concat())))
 }

@@ -302,6 +302,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    async fn suspend_restarts(&self, container: &ContainerRef, are_suspended: bool) -> Result<(), TargetError> {
+        self.manner.may("stop or start", Manner::Changes)?;
+        let began = Instant::now();
+        let result = self.inner.suspend_restarts(container, are_suspended).await;
+        self.note("suspend-restarts", json!({"container": name(container), "suspended": are_suspended}), began, &result, nothing);
+        result
+    }
+
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
         self.manner.may("freeze", Manner::Changes)?;
         let began = Instant::now();

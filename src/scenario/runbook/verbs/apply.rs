@@ -23,6 +23,7 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     for object in &objects {
         before.push(call.target.get(&object.key()).await?);
     }
+    call.may_start(&objects)?;
     let applied = call.target.apply(&objects).await?;
     for (object, before) in objects.iter().zip(before) {
         let after = call.target.get(&object.key()).await?;
@@ -68,7 +69,7 @@ pub(super) fn known(object: &Object) -> Result<(&'static Resource, ObjectKey), H
 /// The objects that `-k` and `-f` name, in the namespace of `-n`.
 pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
     let mut set = match (args.one("kustomize"), args.all("filename").collect::<Vec<_>>().as_slice()) {
-        (Some(folder), []) => kustomization(&call.cwd.join(folder), &call.options).await?,
+        (Some(folder), []) => kustomization(&call.cwd.join(folder), &call.scope.options).await?,
         (None, files @ [_, ..]) => files_of(call, args, files).await?,
         (None, []) => return Err(Halt::error("must specify one of -f and -k")),
         (Some(_), _) => return Err(Halt::error("only one of -f or -k can be specified")),

@@ -54,7 +54,13 @@ async fn container(call: &Call, args: &Args, remote: &Remote<'_>) -> Result<Cont
 }
 
 /// Runs a shell line in the container, with `$1` and `$2`.
-async fn shell(call: &Call, container: &ContainerRef, line: &str, [one, two]: [&str; 2], stdin: &[u8]) -> Result<ExecOutput, Halt> {
+pub(super) async fn shell(
+    call: &Call,
+    container: &ContainerRef,
+    line: &str,
+    [one, two]: [&str; 2],
+    stdin: &[u8],
+) -> Result<ExecOutput, Halt> {
     Ok(call.target.exec(container, &["sh", "-c", line, "sh", one, two], stdin).await?)
 }
 
@@ -65,7 +71,7 @@ async fn succeeded(call: &Call, output: ExecOutput) -> Result<Vec<u8>, Halt> {
     Ok(output.stdout)
 }
 
-async fn down(call: &Call, container: &ContainerRef, path: &str, local: &Path) -> Result<(), Halt> {
+pub(super) async fn down(call: &Call, container: &ContainerRef, path: &str, local: &Path) -> Result<(), Halt> {
     let is_folder = shell(call, container, "test -d \"$1\"", [path, ""], b"").await?.code == 0;
     if is_folder {
         let archive = succeeded(call, shell(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?).await?;
@@ -87,8 +93,8 @@ async fn down(call: &Call, container: &ContainerRef, path: &str, local: &Path) -
     file.flush().await.map_err(failed)
 }
 
-async fn up(call: &Call, container: &ContainerRef, local: &Path, kind: &std::fs::Metadata, path: &str) -> Result<(), Halt> {
-    let name = local.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+pub(super) async fn up(call: &Call, container: &ContainerRef, local: &Path, kind: &std::fs::Metadata, path: &str) -> Result<(), Halt> {
+    let name = last_part(&local.to_string_lossy()).to_owned();
     // A destination that is a folder gets the source inside of it, under its own name.
     let inside = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
     if kind.is_dir() {
@@ -99,6 +105,11 @@ async fn up(call: &Call, container: &ContainerRef, local: &Path, kind: &std::fs:
     let bytes = fs::read(local).await.map_err(|error| Halt::error(format!("open {}: {error}", local.display())))?;
     let line = format!("{inside}cat > \"$1\" && chmod {:o} \"$1\"", kind.permissions().mode() & 0o777);
     succeeded(call, shell(call, container, &line, [path, &name], &bytes).await?).await.map(drop)
+}
+
+/// The name that a source gets in a folder. For `data/.` it is `.`, so that the content is copied.
+pub(super) fn last_part(path: &str) -> &str {
+    path.trim_end_matches('/').rsplit('/').next().filter(|part| *part != "..").unwrap_or(".")
 }
 
 async fn pack(folder: &Path) -> Result<Vec<u8>, Halt> {

@@ -31,6 +31,7 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
             return Err(Halt::Says(format!("Error from server (AlreadyExists): {plural} \"{}\" already exists", object.name())));
         }
     }
+    call.may_start(&objects)?;
     let applied = call.target.apply(&objects).await?;
     // A wait for such a Job would time out, through no fault of the commands.
     if let Some(without) = applied.without_program.first().filter(|_| args.one("from").is_some()) {
@@ -74,7 +75,13 @@ pub(super) async fn hand_on(call: &mut Call, args: Args) -> Result<(), Halt> {
 async fn ask(call: &mut Call, words: &[String]) -> Result<Vec<u8>, Halt> {
     let none = "this needs the real kubectl (no cluster), and none is on the PATH: install it";
     let program = kubectl().ok_or_else(|| Halt::Here(none.to_owned()))?;
-    let mut command = Command::new(&program);
+    without_cluster(call, &program, words).await
+}
+
+/// Runs a program of this machine in the caller's folder, where it finds no cluster, and returns its output.
+pub(super) async fn without_cluster(call: &Call, program: &std::path::Path, words: &[String]) -> Result<Vec<u8>, Halt> {
+    let mut command = Command::new(program);
+    command.env_remove("KUBERNETES_SERVICE_HOST").env_remove("HELM_KUBEAPISERVER");
     command.args(words).current_dir(&call.cwd).env("KUBECONFIG", "/dev/null").stdin(Stdio::null()).kill_on_drop(true);
     let output = command.output().await.map_err(|error| Halt::Here(format!("cannot run {}: {error}", program.display())))?;
     call.say(Tag::Err, output.stderr).await?;

@@ -27,7 +27,7 @@ pub(super) struct Args {
 pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), Halt> {
     let mut at = 0;
     while let Some(word) = words.get(at).filter(|word| word.starts_with('-') && word.len() > 1) {
-        let (_, takes_value, rest) = find(word, "").ok_or_else(|| unknown_flag(word, ""))?;
+        let (_, takes_value, rest) = find(word, &[EVERYWHERE]).ok_or_else(|| unknown_flag(word, ""))?;
         at += if takes_value && rest.is_empty() { 2 } else { 1 };
     }
     let verb = words.get(at).ok_or_else(|| Halt::error("a verb is missing, such as get or exec"))?;
@@ -35,8 +35,8 @@ pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), Halt
 }
 
 /// The flag that a word begins with: its long name, whether it takes a value, and what stands behind it in the word.
-fn find<'w>(word: &'w str, flags: &'static str) -> Option<(&'static str, bool, &'w str)> {
-    flags.split_whitespace().chain(EVERYWHERE.split_whitespace()).find_map(|flag| {
+fn find<'w>(word: &'w str, flags: &[&'static str]) -> Option<(&'static str, bool, &'w str)> {
+    flags.iter().copied().flat_map(str::split_whitespace).find_map(|flag| {
         let names = flag.trim_end_matches('=');
         let (long, short) = names.split_once('|').unwrap_or((names, ""));
         let rest = match word.strip_prefix("--") {
@@ -56,6 +56,18 @@ fn unknown_flag(word: &str, verb: &str) -> Halt {
 impl Args {
     /// Reads the words of a verb that has these flags besides the common ones.
     pub(super) fn parse(verb: &str, words: &[String], flags: &'static str) -> Result<Self, Halt> {
+        Self::of(verb, words, &[flags, EVERYWHERE], false, |flag| unknown_flag(flag, verb))
+    }
+
+    /// Reads the words of a command of Docker. If it `takes_command`, its flags end at the first other word.
+    pub(super) fn of_docker(command: &str, words: &[String], flags: &'static str, takes_command: bool) -> Result<Self, Halt> {
+        let unknown = |flag: &str| Halt::refused(format!("{command} {flag}"), "this flag is not supported in a procedure; leave it out");
+        let mut args = Self::of(command, words, &[flags], takes_command, unknown)?;
+        args.words.extend(args.command.take().into_iter().flatten());
+        Ok(args)
+    }
+
+    fn of(verb: &str, words: &[String], flags: &[&'static str], takes_command: bool, unknown: impl Fn(&str) -> Halt) -> Result<Self, Halt> {
         let mut args = Self { verb: verb.to_owned(), raw: [&[verb.to_owned()], words].concat(), ..Self::default() };
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -65,11 +77,14 @@ impl Args {
             }
             if !word.starts_with('-') || word == "-" {
                 args.words.push(word.clone());
+                if takes_command {
+                    args.words.extend(words.by_ref().cloned());
+                }
                 continue;
             }
             let mut word = word.clone();
             loop {
-                let (flag, takes_value, rest) = find(&word, flags).ok_or_else(|| unknown_flag(&word, verb))?;
+                let (flag, takes_value, rest) = find(&word, flags).ok_or_else(|| unknown(&word))?;
                 let missing = || Halt::error(format!("flag needs an argument: {word}"));
                 let value = match rest.strip_prefix('=') {
                     Some(value) => value,
@@ -181,6 +196,16 @@ mod tests {
             assert_eq!((args.namespace(), args.one("container")), ("mcp", Some("redis")), "{line}");
             assert!(args.is("stdin", false).expect("a switch") && args.is("tty", false).expect("a switch"), "{line}");
             assert_eq!(args.command.as_deref(), Some(&words("redis-cli -n 0 GET a")[..]), "{line}");
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::seeded(64))]
+
+        #[test]
+        fn docker_passes_any_command_on(command in proptest::collection::vec("-{0,2}[a-z=é]{0,3}", 0..5)) {
+            let args = Args::of_docker("docker exec", &[words("-it redis"), command.clone()].concat(), FLAGS, true).expect("arguments");
+            assert_eq!(args.words[1..], command);
         }
     }
 

@@ -22,6 +22,9 @@ pub(in crate::scenario::runbook) enum Halt {
         /// What can be done.
         instead: String,
     },
+    /// The call cannot act on the scenario, so it does nothing; the reason and the remedy.
+    #[error("error: {0}")]
+    Refused(String),
     /// This machine lacks what the call needs; no fault of the runbook.
     #[error("error: {0}")]
     Here(String),
@@ -40,6 +43,10 @@ impl Halt {
     /// `error: …`, as `kubectl` says what it finds out by itself.
     pub(super) fn error(words: impl std::fmt::Display) -> Self {
         Self::Says(format!("error: {words}"))
+    }
+
+    pub(super) fn refused(what: impl std::fmt::Display, why: impl std::fmt::Display) -> Self {
+        Self::Refused(format!("`{what}` was refused: {why}"))
     }
 
     /// `Error from server (NotFound): …`.

@@ -1,4 +1,4 @@
-//! What our `kubectl` can do: one file a verb; each says and prints what the real one would.
+//! What our `kubectl` and the other built-in tools can do: one file a verb; each says and prints what the real one would.
 //!
 //! A verb works on `trait Target` only, so it is the same on every target.
 
@@ -9,11 +9,13 @@ mod cp;
 mod create;
 mod delete;
 mod describe;
+mod docker;
 mod duration;
 mod exec;
 mod flags;
 mod get;
 mod halt;
+mod helm;
 mod jsonpath;
 mod kinds;
 mod logs;
@@ -29,15 +31,23 @@ mod table;
 mod wait;
 mod yaml;
 
-use super::wire::Tag;
+use super::{scope::Scope, tools::Tool, wire::Tag};
 use crate::{
-    manifest::LoadOptions,
-    targets::{Applied, Target},
+    config_file::not_under_start,
+    manifest::Object,
+    targets::{Applied, ContainerRef, Target},
 };
 use flags::Args;
 pub(super) use halt::Halt;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
+
+/// The containers that a call has stopped, and those that it has started after that.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lifecycle {
+    pub(crate) stopped: Vec<ContainerRef>,
+    pub(crate) started: Vec<ContainerRef>,
+}
 
 /// One call of `kubectl`: where it works, where it was called, and its three streams.
 pub(super) struct Call {
@@ -53,10 +63,19 @@ pub(super) struct Call {
     pub(super) input: mpsc::Receiver<Vec<u8>>,
     /// What applying objects has come to.
     pub(super) applied: Applied,
-    pub(super) options: LoadOptions,
+    pub(super) lifecycle: Lifecycle,
+    pub(super) scope: Scope,
 }
 
 impl Call {
+    /// Refuses workloads that the config file does not let start.
+    fn may_start(&self, objects: &[Object]) -> Result<(), Halt> {
+        match objects.iter().find(|object| self.scope.not_started.contains(&object.key())) {
+            Some(object) => Err(Halt::Refused(not_under_start(&object.subject()))),
+            None => Ok(()),
+        }
+    }
+
     async fn say(&self, tag: Tag, bytes: Vec<u8>) -> Result<(), Halt> {
         self.said.send((tag, bytes)).await.map_err(|_| Halt::Unheard)
     }
@@ -127,8 +146,33 @@ verbs! {
     "kustomize" => create::hand_on, "enable-helm load-restrictor= output|o=";
 }
 
-/// Carries out one call; its words are the arguments after `kubectl`.
-pub(super) async fn carry_out(call: &mut Call, words: &[String]) -> Result<(), Halt> {
+/// Runs one call on the scenario, or refuses it.
+pub(super) async fn carry_out(call: &mut Call, program: &str, words: &[String]) -> Result<(), Halt> {
+    match Tool::named(program) {
+        Some(Tool::Kubectl) => kubectl(call, words).await,
+        Some(Tool::Docker) => docker::run(call, words).await,
+        Some(Tool::Compose) => docker::compose(call, words).await,
+        Some(Tool::Helm) => helm::run(call, words).await,
+        Some(Tool::Sudo) => {
+            let flags = words.iter().take_while(|word| ["-E", "-H", "-n", "--"].contains(&word.as_str())).count();
+            match words[flags..].split_first().filter(|(tool, _)| Tool::named(tool).is_some()) {
+                Some((tool, words)) => Box::pin(carry_out(call, tool, words)).await,
+                None => Err(Halt::refused(program, "it would act on this machine; use it only before `docker` or `kubectl`")),
+            }
+        }
+        Some(Tool::RedisClient) => {
+            let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
+            let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
+            Err(Halt::refused(program, format!("it would reach a Redis outside the scenario; write `{exec} {program}`")))
+        }
+        Some(Tool::Outside) | None => {
+            let remedy = "if you mean that, use the step `the command \"…\" is run on this machine`";
+            Err(Halt::refused(program, format!("it would act outside the scenario; {remedy}")))
+        }
+    }
+}
+
+async fn kubectl(call: &mut Call, words: &[String]) -> Result<(), Halt> {
     let (verb, rest) = flags::split_verb(words)?;
     let (_, flags) = VERBS.iter().find(|(name, _)| *name == verb).ok_or_else(|| unknown(&verb))?;
     let args = Args::parse(&verb, &rest, flags)?;

@@ -6,7 +6,7 @@ use crate::{
         json::{list, text},
     },
     scenario::{
-        runbook::{Block, Ended, Runbook},
+        runbook::{Block, Ended, Runbook, Scope},
         steps::{Failure, Step, World, client_pods::client_in},
     },
     survival::traffic::Client,
@@ -68,7 +68,7 @@ impl World {
         self.grounds.has_commands = true;
         let place = Place { line: 2, ..Place::of_file("bash") };
         Ok(LocalCommand {
-            runbook: Runbook::with_options(std::env::temp_dir(), self.stage.case.subject.options.clone())
+            runbook: Runbook::within(std::env::temp_dir(), Scope { is_on_this_machine: true, ..self.stage.scope_of_runbooks() })
                 .map_err(|error| Failure::broken(error.to_string()))?,
             block: Block { place, heading: String::new(), id: None, text: script.to_owned(), edits: Vec::new() },
             target: self.stage.target_of_runbooks().await?,

@@ -88,6 +88,11 @@ impl World {
     pub(super) async fn port_of_service(&mut self, name: &str) -> Step<SocketAddr> {
         let set = self.stage.set()?;
         let (service, port) = names::service(&set, name)?;
+        for workload in set.workloads() {
+            if workload.lasts() && services(&set, &workload).any(|other| other.key() == service.key()) {
+                self.stage.may_start(&workload.object.key())?;
+            }
+        }
         self.port_of(&set, service, port).await
     }
 

@@ -6,7 +6,7 @@ use crate::{
     manifest::{ObjectKey, Place},
     plan::{mutants::Change, spec::declare},
     scenario::{
-        runbook::{Block, Document, MarkdownError, Runbook},
+        runbook::{Block, Document, KubectlCall, MarkdownError, Runbook},
         steps::{
             Failure, Step, World,
             stage::{Stage, obstacles::missing_image},
@@ -67,7 +67,7 @@ async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> 
 }
 
 declare!(the_document_s_commands_are_carried_out: MayAddPods, MayAddObjects, RunsDocString);
-/// Runs the shell commands below the step. In them, `kubectl` works on the cluster of this scenario, and `$REPOSITORY_ROOT` is set.
+/// Runs the shell commands below the step. In them, `kubectl` and `docker` act on this scenario, and `$REPOSITORY_ROOT` is set.
 #[when("the document's commands are run")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let (block, line) = (world.quoted_block(step)?, step.position.line);
@@ -82,6 +82,16 @@ async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherk
 }
 
 impl Stage {
+    /// Fails if a command names a workload that the config file does not let start. Its failure then says nothing about the runbook.
+    fn starts_what_is_named(&self, command: &[String]) -> Step {
+        let not_started = self.not_started_by_config();
+        for pair in command.windows(2).take_while(|pair| pair[1] != "--").filter(|pair| pair[0] != "-n" && pair[0] != "--namespace") {
+            let name = pair[1].rsplit(['/', '=']).next().unwrap_or_default();
+            not_started.iter().filter(|key| key.name == name).try_for_each(|key| self.may_start(key))?;
+        }
+        Ok(())
+    }
+
     /// Speaks from now on of what was applied, if Redis is in it: a runbook may apply a pod of its own as well.
     async fn runs_from(&mut self, folder: &Path) -> Step {
         let Ok(redis) = self.redis() else { return Ok(()) };
@@ -134,17 +144,27 @@ impl World {
         }
         let target = self.stage.target_of_runbooks().await?;
         let block = &with_target_hosts(block, target.as_ref());
-        let runbook = Runbook::with_options(std::env::temp_dir(), self.stage.case.subject.options.clone())
-            .map_err(|error| Failure::broken(error.to_string()))?;
+        let runbook =
+            Runbook::within(std::env::temp_dir(), self.stage.scope_of_runbooks()).map_err(|error| Failure::broken(error.to_string()))?;
         let root = ("REPOSITORY_ROOT".to_owned(), self.stage.case.subject.config.root().display().to_string());
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain([root]).collect();
         let output =
             runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;
         self.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
+        let line = output
+            .failed_line
+            .map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
+        let line = self.stage.original_place(line);
         if let Some(trouble) = output.trouble() {
-            return Err(Failure::broken(format!("{what} could not be tested: {trouble}")));
+            return Err(Failure::broken(format!("{what} could not be tested: {trouble}")).standing_at([line]));
+        }
+        for call in output.calls.iter().filter(|call| call.code != Some(0)) {
+            self.stage.starts_what_is_named(&call.argv)?;
         }
         output.calls.iter().for_each(|call| self.stage.also_applied(&call.applied));
+        if let Some(run) = &self.engine.run {
+            output.calls.iter().for_each(|call| record_stops(run, call));
+        }
         if output.succeeded() {
             let applied = output.calls.iter().filter_map(|call| applied_from(&call.argv)).map(|path| directory.join(path));
             for folder in applied.filter(|path| path.is_dir()) {
@@ -159,15 +179,24 @@ impl World {
         {
             return Err(missing_image(without, &without.container));
         }
-        let line = output
-            .failed_line
-            .map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
-        let line = self.stage.original_place(line);
         let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
         let Some(run) = self.engine.run.clone() else { return Err(failed) };
+        if output.calls.last().is_some_and(|call| misses_a_file_after_a_restart(&run, call)) {
+            return Err(failed.undecided_if(Some("here a restart keeps only the volumes of a container; put the file on one".into())));
+        }
         run.poll().await?;
         Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
     }
+}
+
+fn record_stops(run: &Run, call: &KubectlCall) {
+    call.lifecycle.stopped.iter().for_each(|container| run.record_stop(container, true));
+    call.lifecycle.started.iter().for_each(|container| run.record_stop(container, false));
+}
+
+/// Docker keeps all files of a container that it restarts, so the same command may work there.
+fn misses_a_file_after_a_restart(run: &Run, call: &KubectlCall) -> bool {
+    call.stderr.contains("No such file") && run.observation.borrow().faults.iter().any(|fault| !fault.stops.is_empty())
 }
 
 /// The container that was not started and that a command speaks of: beside Redis by its own name (`-c exporter`), elsewhere by its workload's
@@ -205,7 +234,7 @@ fn namespaces_in_hosts(text: &str) -> BTreeSet<&str> {
 /// The path of `apply -k FOLDER` or `apply -f PATH`.
 fn applied_from(words: &[String]) -> Option<&str> {
     let at = words.iter().position(|word| matches!(word.as_str(), "-k" | "--kustomize" | "-f" | "--filename"))?;
-    words.get(at + 1).filter(|_| words[0] == "apply").map(String::as_str)
+    words.get(at + 1).filter(|_| words[..at].iter().any(|word| word == "apply")).map(String::as_str)
 }
 
 /// Commands run from the repository's root: the tree is `k8s/<system>` below it.

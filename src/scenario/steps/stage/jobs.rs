@@ -59,6 +59,7 @@ pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -
         return Err(Failure::broken(format!("{name} runs Redis and does not end; name a job")));
     }
     stage.applied()?;
+    stage.may_start(&key)?;
     let workload = set.get(&key).filter(|_| stage.is_applied(&key)).and_then(Workload::of);
     let workload = workload.ok_or_else(|| Failure::skipped(format!("{key} is not among the objects that were applied")))?;
     let mut job = Job::of(&workload);

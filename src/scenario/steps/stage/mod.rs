@@ -12,6 +12,7 @@ pub(crate) mod services;
 pub(crate) mod variants;
 pub(super) mod workload;
 
+mod allowed;
 mod apply;
 mod changes;
 mod exporters;
@@ -31,6 +32,7 @@ use crate::{
     report::evidence::{Evidence, Recorded, diagnose},
     scenario::{
         case::{Case, Places},
+        runbook::Scope,
         steps::{Failure, Step},
     },
     targets::{Applied, ContainerRef, Target},
@@ -210,6 +212,16 @@ impl Stage {
         let crashing: Vec<_> = self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
         let recorded = Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
         Ok(Arc::new(recorded.preparing(move |objects| exporters::without(stand_ins.fit(&written.objects, objects), &crashing))))
+    }
+
+    /// What the tools of a runbook know of this scenario.
+    pub(in crate::scenario::steps) fn scope_of_runbooks(&self) -> Scope {
+        Scope {
+            options: self.case.subject.options.clone(),
+            set: self.set.clone().unwrap_or_default(),
+            not_started: self.not_started_by_config(),
+            is_on_this_machine: false,
+        }
     }
 
     /// Other objects were applied than those of the last `apply`.

@@ -52,6 +52,7 @@ impl Stage {
     /// A program must stand for the images of what was applied; where it is a fixture of ours, the verdict says so. `program` is what the
     /// user's own would be called.
     pub(crate) fn has_a_program(&mut self, workload: &ObjectKey, program: &str) -> Step {
+        self.may_start(workload)?;
         let applied = self.applied()?;
         if let Some(without) = applied.without_program.iter().find(|without| without.owner == *workload) {
             return Err(missing_image(without, program));

@@ -107,12 +107,13 @@ impl Stage {
     /// Takes only what Redis needs of the manifests, with stand-ins for what is in no file.
     pub(in crate::scenario::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
         let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let whole = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        whole.teach_names(self.evidence().redactor());
         let workers = self.case.subject.workers().await;
         let set = if self.case.runs_applications() && !workers.is_empty() { Arc::new(workers.set.clone()) } else { set };
         let left_alone = left_alone.filter(|_| workers.is_empty());
-        let set = self.mutate(set)?;
+        let set = self.mutate(self.only_started(set))?;
         self.applications = Some(if self.mutated {
-            let whole = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
             Arc::new(Applications::of_set(self.mutate(whole)?.as_ref()))
         } else {
             self.case.subject.applications().await

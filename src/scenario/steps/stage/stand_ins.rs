@@ -61,6 +61,8 @@ impl Stage {
         let target = self.target().await?;
         let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
         let mut stand_ins = StandIns { unapplied: self.unrelated(written)?, nodes, classes, ..StandIns::default() };
+        stand_ins.unapplied.extend(self.case.not_started(written));
+        self.remark_on_not_started(written);
         let related: Vec<Object> = written.objects.iter().filter(|object| !stand_ins.unapplied.contains(&object.key())).cloned().collect();
         let mut existing = self.created_by_earlier_steps(written).await?;
         // `apply` makes missing namespaces. An existing cluster has its own priority classes, and the run may not add any.

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     manifest::{ImageRef, ObjectKey, defaults},
     targets::{
-        Skip, TargetError,
+        ContainerRef, Skip, TargetError,
         image_store::Pull,
         links::Cuts,
         local::runtime::{Isolation, Network},
@@ -20,7 +20,7 @@ use crate::{
 };
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, atomic::AtomicBool},
 };
 use tokio::{sync, sync::RwLock};
@@ -40,6 +40,8 @@ pub(super) struct Cluster {
     pub(super) skip: Mutex<Skip>,
     /// See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
+    /// The containers that are not restarted for now.
+    pub(super) suspended: sync::watch::Sender<BTreeSet<ContainerRef>>,
     /// What the network drops by policies; held while it learns of a change.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
@@ -77,6 +79,7 @@ impl Cluster {
             resizable_volumes: AtomicBool::default(),
             skip: Mutex::default(),
             skipped_until: Mutex::default(),
+            suspended: sync::watch::Sender::default(),
             options,
         };
         cluster.furnish(&names).map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;

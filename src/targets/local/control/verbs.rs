@@ -198,6 +198,11 @@ impl Target for LocalTarget {
         sent.map_err(|error| TargetError::broken(format!("sending {signal} to {}", container.pod), error))
     }
 
+    async fn suspend_restarts(&self, container: &ContainerRef, are_suspended: bool) -> Result<(), TargetError> {
+        self.cluster.suspended.send_if_modified(|all| if are_suspended { all.insert(container.clone()) } else { all.remove(container) });
+        Ok(())
+    }
+
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
         self.running(container)?.freeze().await.map_err(|error| not_frozen(container, error))
     }

@@ -15,7 +15,7 @@ use super::{
     start,
     status::{Container, Ended, State},
 };
-use crate::base::wait::pause;
+use crate::{base::wait::pause, targets::ContainerRef};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
@@ -51,10 +51,9 @@ impl Worker {
         }
         while stop.borrow().is_none() {
             if let Some(ended) = ended_at {
-                if !self.back_off(name, &backoff, ended, &mut stop).await {
+                if !self.await_restart(name, &mut backoff, ended, &mut stop).await {
                     return;
                 }
-                backoff.restarted(ended);
                 restarts += 1;
             }
             let Some(ended) = self.once(spec, role, restarts, &mut stop).await else { return };
@@ -73,6 +72,24 @@ impl Worker {
             if !again {
                 return;
             }
+        }
+    }
+
+    /// Waits for the end of the back-off, or of a suspension of restarts; `false` if the pod is stopped meanwhile.
+    async fn await_restart(&self, name: &str, backoff: &mut Backoff, ended: Instant, stop: &mut Stop) -> bool {
+        let container = ContainerRef { namespace: self.key.namespace.clone(), pod: self.key.name.clone(), container: name.to_owned() };
+        let mut suspended = self.cluster.suspended.subscribe();
+        tokio::select! {
+            biased;
+            _ = suspended.wait_for(|all| all.contains(&container)) => {}
+            goes_on = self.back_off(name, backoff, ended, stop) => {
+                backoff.restarted(ended);
+                return goes_on;
+            }
+        }
+        tokio::select! {
+            _ = suspended.wait_for(|all| !all.contains(&container)) => true,
+            _ = stop.wait_for(Option::is_some) => false,
         }
     }
 

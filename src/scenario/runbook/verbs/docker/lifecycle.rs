@@ -1,0 +1,114 @@
+//! `stop`, `start` and `restart`. As in Docker, a container keeps its address and its anonymous volumes.
+
+use super::{
+    super::{Call, Halt, flags::Args},
+    containers::{self, Container, Naming},
+};
+use crate::{
+    base::wait::{Look, Until},
+    manifest::Roles,
+    survival::fault::{FaultError, grace_period, key_of, terminate_container},
+    targets::{ContainerRef, TargetError, status::ContainerStatus},
+};
+use futures::future::try_join_all;
+use std::time::Duration;
+
+/// How long the status of a pod may take to show a stop or a start.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a server that has started may take to open its port.
+const TO_LISTEN: Duration = Duration::from_secs(5);
+
+pub(super) async fn stop(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+    let containers = containers::chosen(call, naming, args).await?;
+    call.lifecycle.stopped = references(&containers);
+    try_join_all(containers.iter().map(|container| stop_one(call, container, args))).await.map(drop)
+}
+
+pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+    let mut containers = containers::chosen(call, naming, args).await?;
+    containers.retain(|container| !container.status().is_running());
+    call.lifecycle.started = references(&containers);
+    try_join_all(containers.iter().map(|container| start_one(call, container))).await.map(drop)
+}
+
+pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+    let containers = containers::chosen(call, naming, args).await?;
+    call.lifecycle.stopped = references(&containers);
+    call.lifecycle.started = references(&containers);
+    try_join_all(containers.iter().map(|container| restart_one(call, container, args))).await.map(drop)
+}
+
+fn references(containers: &[Container]) -> Vec<ContainerRef> {
+    containers.iter().map(|container| container.reference.clone()).collect()
+}
+
+async fn stop_one(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
+    call.target.suspend_restarts(&container.reference, true).await?;
+    terminate(call, container, args).await?;
+    await_status(call, container, "stop", |status| !status.is_running()).await
+}
+
+async fn start_one(call: &Call, container: &Container) -> Result<(), Halt> {
+    call.target.suspend_restarts(&container.reference, false).await?;
+    await_start(call, container).await
+}
+
+async fn restart_one(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
+    match stop_one(call, container, args).await {
+        Ok(()) => start_one(call, container).await,
+        // A real kubelet starts it again by itself.
+        Err(Halt::Target(TargetError::Unsupported(_))) => {
+            terminate(call, container, args).await?;
+            await_start(call, container).await
+        }
+        Err(halt) => Err(halt),
+    }
+}
+
+async fn terminate(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
+    if container.service.has_other_stop_signal() {
+        return Err(Halt::Refused(format!("{} has a `stop_signal`, which is not supported; test a copy without it", container.name)));
+    }
+    let grace = match args.number("timeout")?.or(args.number("time")?) {
+        // Below zero, Docker waits without a limit.
+        Some(seconds) => Duration::from_secs(u32::try_from(seconds).unwrap_or(u32::MAX).into()),
+        None => grace_period(&container.pod),
+    };
+    match terminate_container(call.target.as_ref(), &container.reference, grace).await {
+        Ok(_) | Err(FaultError::Target(TargetError::Missing(_))) => Ok(()),
+        Err(error) => Err(Halt::Here(format!("{} cannot be stopped: {error}", container.name))),
+    }
+}
+
+async fn await_status(call: &Call, container: &Container, verb: &str, is_done: impl Fn(&ContainerStatus<'_>) -> bool) -> Result<(), Halt> {
+    let until = Until::within(TIMEOUT).on(call.target.changes());
+    let done = until.met(format!("{} to {verb}", container.name), || poll_status(call, container, &is_done)).await;
+    done.map_err(|error| Halt::Here(error.to_string()))
+}
+
+async fn poll_status(call: &Call, container: &Container, is_done: &impl Fn(&ContainerStatus<'_>) -> bool) -> Result<Look<()>, TargetError> {
+    let pod = call.target.get(&key_of(&container.pod)).await?.unwrap_or_default();
+    let status = ContainerStatus::of(&pod, &container.reference.container);
+    Ok(if is_done(&status) { Look::Ready(()) } else { Look::NotYet(format!("{:?}", status.state)) })
+}
+
+/// Docker is slow enough for Redis to listen before the next command of a runbook comes. So this waits for its port too.
+async fn await_start(call: &Call, container: &Container) -> Result<(), Halt> {
+    let before = container.status().id;
+    await_status(call, container, "start", |status| status.id != before).await?;
+    let roles = Roles::of(&call.scope.set);
+    let port = roles.servers().find(|server| server.id.workload == container.service.key()).map(|server| server.port);
+    let Some(port) = port else { return Ok(()) };
+    match Until::within(TO_LISTEN).met(format!("{} to listen", container.name), || poll_port(call, container, port)).await {
+        // Docker's command succeeds even if the server then fails.
+        Ok(()) | Err(TargetError::TimedOut(_) | TargetError::Missing(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn poll_port(call: &Call, container: &Container, port: u16) -> Result<Look<()>, TargetError> {
+    let sockets = call.target.exec(&container.reference, &["cat", "/proc/net/tcp", "/proc/net/tcp6"], b"").await?.stdout;
+    // `0A` is the state of a socket that listens.
+    let listens = String::from_utf8_lossy(&sockets).lines().any(|line| line.contains(&format!(":{port:04X} ")) && line.contains(" 0A "));
+    Ok(if listens { Look::Ready(()) } else { Look::NotYet(format!("port {port} is closed")) })
+}

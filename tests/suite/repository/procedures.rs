@@ -1,0 +1,115 @@
+//! A procedure acts on its scenario or is refused. Scripts play the tools of the machine, and record that they were called.
+
+use super::{Answer, Repository};
+use rstest::rstest;
+
+const COMPOSE: &str = "name: till
+services:
+  redis: {image: 'redis:7.0', restart: always, volumes: ['data:/data']}
+volumes: {data: {}}
+";
+const KEPT: &str = "Then no acknowledged writes are lost";
+
+fn commands(script: &str) -> String {
+    format!("When the document's commands are run\n\"\"\"\n{script}\n\"\"\"\n")
+}
+
+/// Runs these steps. Returns the answer, and whether a tool of the machine was called.
+fn verify(compose: &str, steps: &str) -> (Answer, bool) {
+    let feature = format!("Feature: F\n@TILL-1\nRule: R\nScenario: S\nGiven Redis runs\nAnd clients have written keys\n{steps}\n");
+    let config = "systems: {till: {features: till.feature, manifests: compose.yaml}}";
+    let repository = Repository::of(&[("compose.yaml", compose), ("till.feature", &feature), ("redis-conformance.yaml", config)]);
+    for tool in ["docker", "docker-compose", "podman", "helm", "keydb-cli", "sudo", "ssh"] {
+        repository.write(&[(&format!("tools/{tool}"), "#!/bin/sh\n[ -z \"$REPOSITORY_ROOT\" ] || touch \"$REPOSITORY_ROOT/called\"\n")]);
+    }
+    let answer =
+        repository.shell("chmod +x tools/*; TOOLS=$PWD/tools PATH=$PWD/tools:$PATH DOCKER_HOST=unix://$PWD/none $PROGRAM verify till");
+    (answer, repository.root().join("called").exists())
+}
+
+#[track_caller]
+fn expect(compose: &str, steps: &str, exit: i32, text: &str) {
+    let (mut answer, was_called) = verify(compose, steps);
+    answer.output = answer.output.split_whitespace().collect::<Vec<_>>().join(" ");
+    answer.is(exit, &[text]);
+    assert!(!was_called && !answer.output.contains("warning"), "{}", answer.output);
+}
+
+#[test]
+fn a_flush_empties_the_redis_of_the_scenario() {
+    expect(COMPOSE, &(commands("docker compose exec -T redis redis-cli FLUSHALL") + KEPT), 1, "TILL-1 is violated");
+}
+
+#[test]
+fn every_way_to_call_docker_reaches_the_scenario() {
+    let script = r#"docker exec -it till-redis-1 redis-cli INCR calls
+        docker-compose -f /srv/compose.yaml -p till exec redis redis-cli -n 0 INCR calls
+        podman container exec "$(docker compose ps -q redis)" redis-cli INCR calls
+        echo INCR calls | sudo -E docker compose exec -T redis redis-cli
+        sh -c '"$TOOLS/docker" exec till-redis-1 redis-cli INCR calls'
+        PATH=$TOOLS:$PATH docker exec -e KEY=calls -w /tmp till-redis-1 sh -c 'test "$PWD" = /tmp && redis-cli INCR $KEY'
+        docker compose logs redis | grep 'Ready to accept'"#;
+    expect(COMPOSE, &(commands(script) + "And \"GET calls\" is sent to the master\nThen the answer is \"6\""), 0, "holds");
+}
+
+#[test]
+fn a_backup_is_copied_into_a_stopped_container() {
+    let backup = commands("docker compose exec redis redis-cli SAVE\ndocker compose cp redis:/data/dump.rdb .");
+    let restore = commands("docker compose stop redis\ndocker cp dump.rdb till-redis-1:/data/\ndocker compose start redis");
+    let steps = format!("{backup}And everything is deleted by FLUSHALL\n{restore}Then the restore brings back every acknowledged write");
+    expect(COMPOSE, &steps, 0, "holds");
+}
+
+#[rstest]
+#[case::an_anonymous_volume("container_name: cache", 0)]
+#[case::no_persistence("command: redis-server --save ''", 1)]
+fn a_restart_keeps_what_docker_keeps(#[case] field: &str, #[case] exit: i32) {
+    let stop = commands("docker compose stop\ntest -z \"$(docker compose ps -q)\"");
+    let start =
+        commands("docker compose start\nfor _ in 1 2 3; do docker compose restart redis; done\ndocker compose exec redis redis-cli PING");
+    expect(
+        &COMPOSE.replace("volumes: ['data:/data']", field),
+        &format!("{stop}{start}{KEPT}"),
+        exit,
+        if exit == 0 { "holds" } else { "lost" },
+    );
+}
+
+#[test]
+fn a_stop_lasts_until_the_fault_is_healed() {
+    expect(COMPOSE, &format!("{}And the fault is healed\n{KEPT}", commands("docker stop till-redis-1")), 0, "holds");
+}
+
+#[test]
+fn a_file_that_only_docker_would_keep_is_no_violation() {
+    let script = "docker compose exec redis touch /tmp/a\ndocker compose restart\ndocker compose exec redis cat /tmp/a";
+    expect(COMPOSE, &(commands(script) + KEPT), 3, "a restart keeps only the volumes");
+}
+
+#[rstest]
+#[case::another_verb("docker compose down -v", "`docker compose down` was refused")]
+#[case::another_daemon("docker --context other exec till-redis-1 true", "`docker --context` was refused")]
+#[case::another_project("docker compose -p other stop", "the project of this scenario is till")]
+#[case::another_file("docker compose -f other.yaml stop", "does not run this file")]
+#[case::another_container("docker stop other", "name one of these: till-redis-1")]
+#[case::a_file_on_no_volume("touch a; docker cp a till-redis-1:/etc/", "a restart would lose the file")]
+#[case::helm("helm -n till uninstall redis", "`helm uninstall` was refused")]
+#[case::a_client("keydb-cli FLUSHALL", "docker compose exec SERVICE keydb-cli")]
+#[case::a_client_by_its_path("env \"$TOOLS/keydb-cli\" FLUSHALL", "`keydb-cli` was refused")]
+#[case::root("sudo true", "`sudo` was refused")]
+#[case::another_host("ssh", "`ssh` was refused")]
+#[case::a_library_of_docker("curl --noproxy '*' \"${DOCKER_HOST/tcp/http}\"", "tried to reach Docker or a cluster")]
+#[case::a_library_of_kubernetes(
+    "curl --noproxy '*' \"$(grep -o 'http://[0-9.:]*' \"$KUBECONFIG\")\"",
+    "tried to reach Docker or a cluster"
+)]
+fn a_refusal_earns_no_tick_even_if_the_script_ignores_it(#[case] command: &str, #[case] text: &str) {
+    expect(COMPOSE, &(commands(&format!("{command} || true")) + KEPT), 3, text);
+}
+
+#[test]
+fn a_command_on_this_machine_gets_the_tools_of_the_machine() {
+    let (answer, was_called) =
+        verify(COMPOSE, "When the command \"docker ps; kubectl get pods\" is run on this machine\nThen the answer is a success");
+    assert!(answer.code == 0 && was_called, "{}", answer.output);
+}
