@@ -87,6 +87,11 @@ fn header(out: &mut String, run: &Run, style: &Style) {
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, format!("redis-conformance {} · target {}", run.version, run.target)));
 }
 
+/// Each check that passed, with what it saw.
+fn passed_checks(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
+    scenario.checks.iter().filter_map(|check| Some(one_line(&format!("{}: saw {}", scenario.steps.get(check.step)?.text, check.saw))))
+}
+
 /// Each document with its guarantees and their notes, without the `common` ones.
 fn list_of_guarantees(
     out: &mut String,
@@ -104,7 +109,9 @@ fn list_of_guarantees(
         for guarantee in others {
             line(out, guarantee, problems, &columns, style);
             let shown = guarantee.scenarios.iter().copied().filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
-            for note in packed(notes(shown, common, if verbose { usize::MAX } else { NOTES }), columns.room) {
+            let notes = packed(notes(shown, common, if verbose { usize::MAX } else { NOTES }), columns.room);
+            let first_runs = guarantee.scenarios.iter().copied().filter(|scenario| verbose && scenario.repetition == 1);
+            for note in notes.into_iter().chain(first_runs.flat_map(passed_checks)) {
                 let _ = writeln!(out, "{}", style.hanging(&" ".repeat(columns.before), &style.paint(Paint::Quiet, note)));
             }
         }

@@ -174,6 +174,7 @@ impl ScenarioResult {
             steps: Vec::new(),
             last_step: None,
             step_lines: Vec::new(),
+            checks: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),
             manifests: Vec::new(),

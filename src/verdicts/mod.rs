@@ -110,6 +110,9 @@ pub struct ScenarioResult {
     pub(crate) qualifiers: Vec<Qualifier>,
     /// Each step that was begun, in order and as the scenario has it.
     pub steps: Vec<StepResult>,
+    /// What each check that passed has seen.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) checks: Vec<PassedCheck>,
     /// The index of the last one among the scenario's expanded steps.
     #[serde(skip)]
     pub(crate) last_step: Option<usize>,
@@ -145,6 +148,14 @@ pub struct ScenarioResult {
     /// Why the first attempt gave no verdict, if the scenario ran twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried: Option<String>,
+}
+
+/// The value that a check has accepted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PassedCheck {
+    /// The index of its step among those of the result.
+    pub(crate) step: usize,
+    pub(crate) saw: String,
 }
 
 /// One step of a finished scenario.

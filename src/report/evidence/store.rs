@@ -235,6 +235,9 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     for text in result.steps.iter_mut().map(|step| &mut step.text).chain(result.step_lines.iter_mut().map(|line| &mut line.text)) {
         *text = clean(text);
     }
+    for check in &mut result.checks {
+        check.saw = clean(&check.saw);
+    }
     for event in result.history.iter_mut().flat_map(|history| &mut history.events) {
         event.what = clean(&event.what);
     }

@@ -80,7 +80,10 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
                 summary { "Steps and evidence" }
                 ol.steps { @for (index, step) in scenario.steps.iter().enumerate() {
                     @let has_failed = index + 1 == scenario.steps.len() && step.text == failed_step;
-                    li.failed[has_failed] { (prose(&step.text)) " " small { @if has_failed { "ended here, " } (seconds(step.took)) } }
+                    li.failed[has_failed] {
+                        (prose(&step.text)) " " small { @if has_failed { "ended here, " } (seconds(step.took)) }
+                        @for check in scenario.checks.iter().filter(|check| check.step == index) { br; small { "saw " code { (check.saw) } } }
+                    }
                 } }
                 (facts(&whereabouts(run, scenario)))
             }

@@ -4,7 +4,7 @@ use super::tick::Tick;
 use crate::{
     plan::spec::{Line, Scenario},
     scenario::steps::{Circumstance, Failure},
-    verdicts::{Outcome, ScenarioResult, StepResult, finding::Finding},
+    verdicts::{Outcome, PassedCheck, ScenarioResult, StepResult, finding::Finding},
 };
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ pub(super) struct End {
     pub(super) failure: Option<Failure>,
     /// The steps that ran, as the feature has them.
     pub(super) steps: Vec<StepResult>,
+    checks: Vec<PassedCheck>,
     /// The index of the last one among the expanded steps.
     last_step: Option<usize>,
     /// The lines that lead to the step that failed.
@@ -25,7 +26,15 @@ pub(super) struct End {
 impl End {
     /// Before any step has run.
     pub(super) fn new(outcome: Outcome) -> Self {
-        Self { outcome, failure: None, steps: Vec::new(), last_step: None, failed_lines: Vec::new(), tick: Tick::default() }
+        Self {
+            outcome,
+            failure: None,
+            steps: Vec::new(),
+            checks: Vec::new(),
+            last_step: None,
+            failed_lines: Vec::new(),
+            tick: Tick::default(),
+        }
     }
 
     /// Adds the step with this index to those that ran. The steps of a definition count as its use.
@@ -35,6 +44,12 @@ impl End {
             Some(written) => written.took += took,
             None => self.steps.push(StepResult { text: scenario.written(index), took }),
         }
+    }
+
+    /// Keeps what the checks of the last step have seen.
+    pub(super) fn record_checks(&mut self, seen: impl Iterator<Item = String>) {
+        let step = self.steps.len().saturating_sub(1);
+        self.checks.extend(seen.map(|saw| PassedCheck { step, saw }));
     }
 
     /// The step with this index has failed.
@@ -63,6 +78,7 @@ impl End {
     /// Adds the steps, and the failure or the tick.
     pub(super) fn add_to(self, result: &mut ScenarioResult) {
         result.steps = self.steps;
+        result.checks = self.checks;
         result.last_step = self.last_step;
         if let Some(failure) = self.failure {
             result.step_lines = self.failed_lines;

@@ -172,6 +172,7 @@ impl Runner {
             steps: Vec::new(),
             last_step: None,
             step_lines: Vec::new(),
+            checks: Vec::new(),
             notes: Vec::new(),
             findings: Vec::new(),
             manifests: Vec::new(),

@@ -7,7 +7,7 @@ use crate::{
     report::Event,
     scenario::{
         case::Case,
-        steps::{BoundStep, Failure, Step, World, fix_of_step},
+        steps::{BoundStep, Failure, Step, World, fix_of_step, requests::saw},
     },
     verdicts::{Cause, Outcome},
 };
@@ -37,6 +37,7 @@ impl Runner {
                 break;
             };
             end.record_step(scenario, number, began.elapsed());
+            end.record_checks(saw::take(world));
             if let Err(failure) = result
                 && fail_or_warn(scenario, number, explain(world, step, failure), world, &mut end).is_break()
             {

@@ -3,7 +3,11 @@
 use crate::{
     manifest::Index,
     rules,
-    scenario::steps::{Failure, Step, World, requests::ask_master, words::unescaped},
+    scenario::steps::{
+        Failure, Step, World,
+        requests::{ask_master, saw},
+        words::unescaped,
+    },
     verdicts::finding::Finding,
 };
 use cucumber::{
@@ -33,7 +37,11 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
         let on = if answers.len() > 1 { format!(" on {}", answer.origin.title) } else { String::new() };
         let failure = Failure::violated(format!("Redis answers {:?}{on} and not {expected:?}", answer.text));
         (!is_expected).then(|| failure.pointing_to(answer.origin.place.clone().filter(|_| command.to_uppercase().starts_with("CONFIG "))))
-    }))
+    }))?;
+    let texts: Vec<String> = answers.iter().map(|answer| format!("\"{}\"", answer.text)).collect();
+    let seen = saw::bounded(&texts.join("; "), world.evidence().redactor());
+    saw::keep(world, seen);
+    Ok(())
 }
 
 /// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults so far. It heals those that last.

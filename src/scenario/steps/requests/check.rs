@@ -3,7 +3,7 @@
 use super::{
     Exchange, Requests,
     judge::judge,
-    patience,
+    patience, saw,
     send::{Action, Request},
 };
 use crate::{
@@ -49,10 +49,11 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
         exchange.record(world);
     }
     let is_timed = wait != Wait::No || check.part == Part::Duration;
-    judged.map_err(|failure| match world.engine.run.as_ref().filter(|_| is_timed) {
+    let seen = judged.map_err(|failure| match world.engine.run.as_ref().filter(|_| is_timed) {
         Some(run) => unless_stalled(run, failure),
         None => failure,
     })?;
+    saw::keep(world, seen);
     if matches!(check.subject, Subject::Answers(_)) {
         world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
     }
@@ -72,7 +73,7 @@ fn last(world: &World, which: Which) -> Step<Exchange> {
 }
 
 impl Exchange {
-    fn fits(&mut self, check: &Check, world: &World) -> Step {
+    fn fits(&mut self, check: &Check, world: &World) -> Step<String> {
         self.require_answers()?;
         let rounds = if let Repetition::Times(times) = self.request.repetition { times } else { 1 };
         let round = self.answers.len().div_ceil(rounds);
@@ -80,17 +81,17 @@ impl Exchange {
     }
 
     /// Sends the request again until the check holds. An answer that comes after the limit does not count.
-    async fn repeat_until(&mut self, check: &Check, limit: Duration, world: &mut World) -> Step {
+    async fn repeat_until(&mut self, check: &Check, limit: Duration, world: &mut World) -> Step<String> {
         let (began, slowest) = (Instant::now(), self.answers.iter().map(|answer| answer.took).max().unwrap_or_default());
         self.answers.iter_mut().for_each(|answer| answer.is_expected_error = false);
         let (spent, mut first) = (|| began.elapsed() + slowest, None);
-        poll(EVERY, async || {
+        let seen = poll(EVERY, async || {
             if first.is_some() {
                 self.answers = self.request.send(world, Duration::ZERO).await?;
             }
             let failure = match self.fits(check, world) {
-                Ok(()) if spent() <= limit => return Ok(Poll::Ready(())),
-                Ok(()) => return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64()))),
+                Ok(seen) if spent() <= limit => return Ok(Poll::Ready(seen)),
+                Ok(_) => return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64()))),
                 Err(failure) => failure,
             };
             let Some(left) = limit.checked_sub(spent()) else { return Err(failure.after(spent())) };
@@ -101,25 +102,29 @@ impl Exchange {
         if let Some(first) = first {
             world.stage.note(format!("the request was repeated for {:.1} s; at first {first}", spent().as_secs_f64()));
         }
-        Ok(())
+        Ok(seen)
     }
 
     /// Sends the request again and again. The check must hold each time.
-    async fn repeat_for(&mut self, check: &Check, time: Duration, world: &mut World) -> Step {
+    async fn repeat_for(&mut self, check: &Check, time: Duration, world: &mut World) -> Step<String> {
         let (began, mut rounds) = (Instant::now(), 0);
         let expected: Vec<_> = self.answers.iter().filter(|answer| answer.is_expected_error).map(|answer| answer.status).collect();
-        poll(EVERY, async || {
+        let seen = poll(EVERY, async || {
             let is_last = began.elapsed() >= time;
             if rounds > 0 {
                 self.answers = self.request.send(world, Duration::ZERO).await?;
                 self.answers.iter_mut().for_each(|answer| answer.is_expected_error = expected.contains(&answer.status));
             }
             rounds += 1;
-            self.fits(check, world).map_err(|failure| failure.after(began.elapsed()))?;
-            Step::Ok(if is_last { Poll::Ready(()) } else { Poll::Pending("the time to pass".into(), time.saturating_sub(began.elapsed())) })
+            let seen = self.fits(check, world).map_err(|failure| failure.after(began.elapsed()))?;
+            Step::Ok(if is_last {
+                Poll::Ready(seen)
+            } else {
+                Poll::Pending("the time to pass".into(), time.saturating_sub(began.elapsed()))
+            })
         })
         .await?;
         world.stage.note(format!("the check held {rounds} times in {:.1} s", began.elapsed().as_secs_f64()));
-        Ok(())
+        Ok(seen)
     }
 }

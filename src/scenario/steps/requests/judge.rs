@@ -5,6 +5,7 @@ use super::{
     compare::compare,
     message::{expected, said, unexpected_error, violation},
     part::{Seen, select},
+    saw,
     truth::Truth,
     typed::Typed,
 };
@@ -29,8 +30,8 @@ struct Fit<'a> {
     is_unusable: bool,
 }
 
-/// Fails unless the selected answers fit. `round` is the number of answers to one repetition of the request.
-pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redactor: &Redactor) -> Step {
+/// Says what was seen, or fails unless the selected answers fit. `round` is the number of answers to one repetition of the request.
+pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redactor: &Redactor) -> Step<String> {
     let total = answers.len();
     let which = if let Subject::Answers(which) = check.subject { which } else { Which::Each };
     let selected = match which {
@@ -46,9 +47,10 @@ pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redacto
     }
     let fits: Vec<Fit<'_>> = selected.iter().map(|answer| Fit::of(check, answer)).collect();
     match which {
-        Which::Count(least, most) => count(check, &fits, least, most, redactor),
-        _ => each(check, &fits, redactor),
+        Which::Count(least, most) => count(check, &fits, least, most, redactor)?,
+        _ => each(check, &fits, redactor)?,
     }
+    Ok(saw::summary(check, fits.iter().map(|fit| (fit.answer, fit.seen.as_ref())), redactor))
 }
 
 fn number_of(answers: &[Answer], check: &Check) -> Step<Answer> {
@@ -284,7 +286,8 @@ mod tests {
     #[case(pages(), "at most 4 of the answers are a success", "cannot fail")]
     fn a_check_passes_or_says_what_it_saw(#[case] mut answers: Vec<Answer>, #[case] steps: &str, #[case] expected: &str) {
         let redactor = Redactor::default();
-        let judged = steps.split("; ").try_for_each(|step| judge(&Check::of_step(step).expect("a check"), &mut answers, 1, &redactor));
+        let judged =
+            steps.split("; ").try_for_each(|step| judge(&Check::of_step(step).expect("a check"), &mut answers, 1, &redactor).map(drop));
         let message = judged.err().map(|failure| failure.to_string()).unwrap_or_default();
         assert!(message.contains(expected) && message.is_empty() == expected.is_empty(), "{message}");
     }

@@ -13,6 +13,7 @@ mod object;
 mod part;
 mod readings;
 mod redis;
+pub(crate) mod saw;
 mod search;
 mod send;
 mod truth;
