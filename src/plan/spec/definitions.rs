@@ -153,9 +153,9 @@ impl Definition {
         gherkin::Step::builder().keyword(keyword(ty).into()).ty(ty).value(value).position(gherkin::LineCol { line, col }).build()
     }
 
-    /// Its steps that are the same in every use.
-    pub(crate) fn constant_steps(&self) -> impl Iterator<Item = &gherkin::Step> {
-        self.steps.iter().filter(|step| !PARAMETER.is_match(&step.value))
+    /// Whether this step of a definition is the same in every use.
+    pub(crate) fn is_constant(step: &gherkin::Step) -> bool {
+        !PARAMETER.is_match(&step.value)
     }
 
     /// Its steps with the values in the text of a use.

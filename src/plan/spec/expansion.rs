@@ -3,6 +3,7 @@
 use super::{
     Property, Scenario, SpecError,
     definitions::{Definition, built_in},
+    intent::as_meant,
     place_in,
 };
 use crate::manifest::Place;
@@ -149,7 +150,7 @@ pub(crate) fn expand<'s>(
     own: &[Definition],
 ) -> Result<StepList, SpecError> {
     let mut expansion = Expansion { own, plain: StepList::default(), open: Vec::new(), steps: 0, bytes: 0 };
-    for step in steps {
+    for step in &as_meant(steps.into_iter().cloned(), own) {
         let first = expansion.plain.len();
         expansion.add(step.clone(), Origin { lines: vec![Line::of(step, file)], role: step.ty }, false)?;
         expansion.plain.steps[first..].iter_mut().for_each(|plain| plain.position = step.position);
@@ -200,7 +201,7 @@ impl Expansion<'_> {
             );
         }
         self.open.push(definition);
-        for mut inner in definition.steps_for(&step.value) {
+        for mut inner in as_meant(definition.steps_for(&step.value), self.own) {
             // A built-in definition hands the text or table below its use to its steps.
             if own.is_empty() {
                 (inner.docstring, inner.table) = (step.docstring.clone(), step.table.clone());

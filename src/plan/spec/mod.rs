@@ -6,28 +6,30 @@ mod coverage;
 pub(crate) mod definitions;
 mod expansion;
 mod files;
+mod intent;
 mod markdown;
 mod passwords;
 mod properties;
+mod syntax;
 mod system;
 mod tags;
 
 use crate::manifest::Place;
 pub(crate) use citation::Citation;
 pub(crate) use coverage::{Coverage, Mismatch};
-use cucumber::{
-    feature::Ext as _,
-    gherkin::{self, GherkinEnv},
-};
+use cucumber::{feature::Ext as _, gherkin};
 use definitions::{Definition, is_definition};
 pub use expansion::StepList;
 pub(crate) use expansion::{Line, expand};
+pub(crate) use intent::as_meant;
 pub(crate) use markdown::{Markdown, Section};
 pub(crate) use properties::{Declaration, Property, Wording, declare};
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
 };
+use syntax::parse;
 pub use system::{System, SystemError};
 pub use tags::Tags;
 
@@ -124,11 +126,21 @@ struct Written {
 
 impl Written {
     fn read(path: &Path) -> Result<Self, SpecError> {
-        let feature = parse(&files::read_text(path)?).map_err(|source| SpecError::Gherkin {
-            path: path.into(),
-            cause: Box::new(gherkin::ParseFileError::Parsing { path: path.into(), error: None, source }),
-        })?;
+        let text = files::read_text(path)?;
+        let Ok(feature) = parse(&text) else {
+            let (line, problem) = syntax::first_mistake(&text);
+            return Err(SpecError::Form { place: Place { line: line as u64, ..Place::of_file(path) }, problem });
+        };
         Ok(Self { file: Arc::new(path.to_path_buf()), feature })
+    }
+
+    fn require_no_lost_step(&self, own: &[Definition]) -> Result<(), SpecError> {
+        let Some(lost) = intent::lost_line(&self.feature, own) else { return Ok(()) };
+        let text = files::read_text(&self.file)?;
+        let offset = text.lines().skip(lost.below).position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
+        let line = lost.below + offset.map_or(0, |offset| offset + 1);
+        let problem = format!("{} {}", syntax::quoted(lost.text), lost.problem);
+        Err(SpecError::Form { place: place_in(&self.file, gherkin::LineCol { line, col: 0 }), problem })
     }
 }
 
@@ -149,6 +161,7 @@ impl Document {
     fn read_together(paths: &[PathBuf]) -> Result<Vec<Self>, SpecError> {
         let files: Vec<Written> = paths.iter().map(|path| Written::read(path)).collect::<Result<_, _>>()?;
         let own = files.iter().map(Definition::all_in).collect::<Result<Vec<_>, _>>()?.concat();
+        files.iter().try_for_each(|written| written.require_no_lost_step(&own))?;
         // A definition must also work if no scenario uses it yet.
         for definition in &own {
             expand([&definition.sample()], &definition.place.file, &own)?;
@@ -174,7 +187,9 @@ impl Document {
             let problem = format!("the outline {:?} has no row of examples, so that it would never be tried", hollow.name);
             return Err(SpecError::Form { place: place(hollow.position), problem });
         }
-        let feature = written.expand_examples().map_err(|cause| SpecError::Outline { path: file.to_path_buf(), cause: Box::new(cause) })?;
+        let mut feature =
+            written.expand_examples().map_err(|cause| SpecError::Outline { path: file.to_path_buf(), cause: Box::new(cause) })?;
+        feature.rules.iter_mut().for_each(number_rows);
         Self::of_expanded(file, &feature, own).map_err(|error| passwords::hide_in_error(error, &feature))
     }
 
@@ -188,7 +203,7 @@ impl Document {
         }
         let mut guarantees: Vec<Guarantee> = Vec::new();
         for rule in &feature.rules {
-            let ids: Vec<&String> = rule.tags.iter().filter(|tag| is_id(tag)).collect();
+            let ids = ids_of(rule, &feature.rules);
             let [id] = ids[..] else {
                 let problem = format!("the Rule {:?} needs exactly one id as its tag, such as @SHOP-1; it has {}", rule.name, ids.len());
                 return Err(SpecError::Form { place: place(rule.position), problem });
@@ -205,7 +220,7 @@ impl Document {
                 [&feature.background, &rule.background].into_iter().flatten().flat_map(|background| background.steps.clone()).collect();
             for (at, scenario) in rule.scenarios.iter().enumerate() {
                 if rule.scenarios[..at].iter().any(|earlier| earlier.name == scenario.name) {
-                    let problem = format!("{id} has two scenarios named {:?}; let an outline's name hold its <placeholder>", scenario.name);
+                    let problem = format!("{id} has two scenarios named {:?}; rename one", scenario.name);
                     return Err(SpecError::Form { place: place(scenario.position), problem });
                 }
             }
@@ -275,8 +290,26 @@ impl Document {
     }
 }
 
-fn parse(text: &str) -> Result<gherkin::Feature, gherkin::ParseError> {
-    gherkin::Feature::parse(text, GherkinEnv::default())
+/// The ids among the tags of a Rule. Of several families, such as `SHOP` and `JIRA`, the one that most Rules have is no ticket.
+fn ids_of<'r>(rule: &'r gherkin::Rule, all: &[gherkin::Rule]) -> Vec<&'r String> {
+    let are_related = |one: &str, other: &str| one.split('-').next() == other.split('-').next();
+    let uses = |id: &&String| {
+        all.iter().filter_map(|rule| rule.tags.iter().find(|tag| is_id(tag) && are_related(tag, id))).collect::<BTreeSet<_>>().len()
+    };
+    let ids = rule.tags.iter().filter(|tag| is_id(tag));
+    let usual = ids.clone().rev().max_by_key(uses);
+    ids.filter(|id| usual.is_some_and(|usual| are_related(id, usual))).collect()
+}
+
+/// Numbers the rows of an outline that have the same name.
+fn number_rows(rule: &mut gherkin::Rule) {
+    for rows in rule.scenarios.chunk_by_mut(|one, other| one.span == other.span) {
+        if rows.iter().map(|row| &row.name).collect::<BTreeSet<_>>().len() < rows.len() {
+            for (row, number) in rows.iter_mut().zip(1..) {
+                row.name = format!("{} (row {number})", row.name);
+            }
+        }
+    }
 }
 
 /// Whether an outline has examples and none of them has a row.

@@ -47,6 +47,8 @@ pub(crate) enum Property {
     RunsJob,
     /// It sends a Redis command to an addressee.
     SendsRedisCommand,
+    /// It leaves answers for the checks that follow.
+    SendsRequest,
 
     /// Its last argument may say how long it takes.
     Lasts,
@@ -107,6 +109,11 @@ fn wordings_by_property() -> HashMap<Property, Vec<&'static Wording>> {
         }
     }
     all
+}
+
+/// Whether a built-in function has this step's keyword and text.
+pub(super) fn has_function(step: &Step) -> bool {
+    inventory::iter::<Wording>.into_iter().any(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
 }
 
 impl Property {

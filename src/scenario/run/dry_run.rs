@@ -1,12 +1,15 @@
 //! Finds the mistakes in features that show without running anything.
 
-use super::binding::{Needs, described, hiding_definitions, needed_objects};
+use super::{
+    binding::{Needs, described, hiding_definitions, needed_objects},
+    refusals::refusals,
+};
 use crate::{
     base::redact::Redactor,
     config_file::not_under_start,
     manifest::{ManifestSet, Place, Workload},
     plan::spec::{
-        Coverage, Line, Property, SpecError,
+        Coverage, Line, Property, SpecError, as_meant,
         definitions::{self, Definition},
     },
     scenario::{
@@ -60,7 +63,8 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
     }
     run.remark_on_start();
     for definition in &own {
-        for step in definition.constant_steps().filter(|step| !own.iter().any(|other| other.matches(step))) {
+        let steps = as_meant(definition.steps.clone(), &own);
+        for step in steps.iter().filter(|step| Definition::is_constant(step) && !own.iter().any(|other| other.matches(step))) {
             run.objects_of(step, &[Line::of(step, &definition.place.file)]);
         }
     }
@@ -171,6 +175,18 @@ impl DryRun<'_> {
                 }
             }
             has_more |= Property::MayAddObjects.is_of(step);
+        }
+        self.add_refusals(case);
+    }
+
+    /// What follows an undefined step cannot be judged.
+    fn add_refusals(&mut self, case: &Case) {
+        let is_valid = |step: &&Step| self.known.get(&(step.ty, step.value.clone())).is_some_and(Result::is_ok);
+        let valid = case.scenario.steps.iter().take_while(is_valid).count();
+        for index in 0..valid {
+            for problem in refusals(case, index) {
+                self.add_step(&case.scenario.lines(index), &problem);
+            }
         }
     }
 

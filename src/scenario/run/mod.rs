@@ -14,6 +14,7 @@ mod files;
 mod keeping;
 mod mistakes;
 mod other_findings;
+mod refusals;
 mod side_checks;
 mod steps;
 mod tick;

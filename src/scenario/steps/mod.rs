@@ -17,7 +17,7 @@ pub(crate) mod own;
 pub(crate) mod phrase;
 mod recommendations;
 pub(crate) mod redis;
-mod requests;
+pub(crate) mod requests;
 mod resolve;
 mod runbook;
 pub(crate) mod stage;

@@ -6,7 +6,7 @@ use crate::{
         Step,
         stage::{
             jobs,
-            names::{only, redis, service, workload},
+            names::{claim_template, only, redis, service, workload},
         },
     },
 };
@@ -21,6 +21,7 @@ pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> Step {
         "file" => Ok(()),
         "workload" => workload(set, name).map(drop),
         "Job" => jobs::find(set, name).map(drop),
+        "claim" if set.of_kind("StatefulSet").any(|owner| claim_template(owner, name).is_some()) => Ok(()),
         "claim" => only(kind, name, &of_kind("PersistentVolumeClaim")).map(drop),
         "Redis" => {
             // A pod of a StatefulSet has its name and a number.

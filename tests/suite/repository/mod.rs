@@ -8,6 +8,7 @@ mod definitions;
 mod documents;
 mod drafts;
 mod dry_run;
+mod gherkin;
 mod hints;
 mod invariance;
 mod inventory;

@@ -248,6 +248,27 @@ fn a_volume_of_compose_is_called_as_in_its_file() {
 }
 
 #[test]
+fn a_claim_is_called_by_its_template_or_by_its_own_name() {
+    let mut feature = "Feature: F\n".to_owned();
+    for (number, claim) in ["data", "data-redis-0", "other"].iter().enumerate() {
+        let checks = format!(
+            "Then the data directory of the running Redis is on the claim \"{claim}\"\nAnd Redis mounts the claim \"{claim}\" at its data directory"
+        );
+        feature += &format!("@A-{number}\nRule: R\n@shared\nScenario: s\nGiven Redis runs\n{checks}\n");
+    }
+    Report::of(&feature, with_acl_user(AOF), &[]).stands(&["holds", "holds", "violated"]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn the_old_master_of_a_shard_rejoins_it() {
+    let steps = "Given Redis runs\nAnd clients have written keys\nWhen the master is frozen\nThen another Redis is master within 40 seconds
+        When the fault is healed\nThen the old master rejoins as a replica and has every acknowledged write";
+    let manifests = ("redis.yaml", read("fixtures/survival/cluster-six/redis.yaml"));
+    Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}\n"), manifests, &[]).stands(&["holds"]);
+}
+
+#[test]
 fn a_fixed_address_of_compose_is_not_tested() {
     let master = "master: {image: 'redis:7', networks: {own: {ipv4_address: 10.9.8.7}}}";
     let replica = "replica: {image: 'redis:7', command: redis-server --replicaof 10.9.8.7 6379, networks: [own]}";

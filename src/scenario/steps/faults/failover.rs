@@ -3,7 +3,7 @@
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World, survival::unless_stalled, words},
+    scenario::steps::{Failure, Premise, Step, World, data::none_is_lost, survival::unless_stalled, words},
     survival::{
         run::{FaultKind, Run, Victim},
         topology::election_ms,
@@ -300,6 +300,9 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 /// Fix otherwise: Let the start script wait for the Sentinels' answer and follow it in every pod, also in the first.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
+    if world.run().await?.observation.borrow().topology == Topology::Cluster {
+        return Box::pin(rejoins_its_shard(world)).await;
+    }
     let (ledger, run) = (world.ledger().await?, world.agreed().await?);
     let (old, seen) = (old_master(&run)?.pod, roles_over_time(&run).await?);
     if seen.masters().iter().all(|master| *master == old) {
@@ -311,6 +314,26 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     }
     world.stage.note(format!("{old} follows again"));
     world.each_has(&run, &ledger).await
+}
+
+/// A replica of a Cluster redirects reads. It has the writes if its master has them, and it has reached that master's offset.
+async fn rejoins_its_shard(world: &mut World) -> Step {
+    let (_, comparison) = world.comparison().await?;
+    let run = world.run().await?;
+    let old = old_master(&run)?;
+    let view = run.poll().await?;
+    let Some(new) = successor(&run, &view, &old).and_then(Member::redis) else { return Err(Failure::skipped(Premise::Failover.reason())) };
+    let poll = || async {
+        let view = run.poll().await?;
+        let replica = view.replicas().find(|(member, _)| member.pod == old.pod).map(|(_, redis)| redis);
+        let is_in_sync = replica.is_some_and(|own| own.link_up && own.replication_id == new.replication_id && own.offset >= new.offset);
+        Ok(if is_in_sync { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+    };
+    let wait = Until::within(world.stage.start_limit()?).every(Duration::from_millis(250));
+    wait.met::<_, Failure, _>(format!("{} to follow the new master", old.pod), poll).await?;
+    world.stage.note(format!("{} follows again", old.pod));
+    drop(run);
+    none_is_lost(world, &comparison).await
 }
 
 declare!(each_pod_is_deleted: InjectsFault);

@@ -213,6 +213,8 @@ declare!(time_has_passed: Lasts, OnlyWaits);
 /// Waits in real time, for example until a key has expired.
 #[given(expr = "{duration} have passed")]
 #[when(expr = "{duration} have passed")]
+#[given(expr = "{duration} has passed")]
+#[when(expr = "{duration} has passed")]
 async fn time_has_passed(world: &mut World, time: words::Duration) -> Step {
     match &world.engine.run {
         // The run keeps its clients on the master meanwhile.

@@ -135,7 +135,11 @@ impl World {
                 .map_or_else(|| Look::NotYet(format!("{} of {wanted} are on a node; {}", placed.len(), last.join("; "))), Look::Ready))
         };
         let what = format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
-        let target = self.stage.standing().cloned().ok_or_else(|| Failure::broken("nothing was applied by an earlier step"))?;
+        let target = self
+            .stage
+            .standing()
+            .cloned()
+            .ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))?;
         let wait = Until::within(Duration::from_secs(60)).on(target.changes()).met(what, || poll(target.as_ref()));
         // A StatefulSet creates no further pod while one crashes.
         let waited = self.stage.while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) }).await;

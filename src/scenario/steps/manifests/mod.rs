@@ -9,7 +9,11 @@ mod secrets;
 
 use crate::{
     manifest::{ImageRef, ManifestSet, Object, ObjectKey, Quantity, Workload, roles::Volume},
-    scenario::steps::{Failure, Step, World, stage::workload::Redis, words::unescaped},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{names::claim_template, workload::Redis},
+        words::unescaped,
+    },
 };
 use cucumber::then;
 use serde_json::Value;
@@ -72,6 +76,7 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
         |name: &str| name == claim || set.of_kind("PersistentVolumeClaim").any(|own| own.name() == name && own.is_called(&claim));
     match redis.claim() {
         Some(name) if is_meant(name) => Ok(()),
+        None if matches!(&data.volume, Volume::Template { name } if claim_template(&workload, &claim) == Some(name)) => Ok(()),
         Some(name) => Err(Failure::violated_at(data.place.clone(), format!("the data directory {} is on the claim {name}", data.dir))),
         None => {
             let place = if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };

@@ -40,6 +40,7 @@ static GENERAL: &[Topic] = &[
             "Redis is rolled out",
             "{string} happens to it",
             "{duration} have passed",
+            "{duration} has passed",
         ],
     ),
     (

@@ -125,7 +125,9 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
     let set = world.stage.set()?;
     // A volume of Compose has another name as a claim.
     let name = set.of_kind("PersistentVolumeClaim").find(|object| object.is_called(claim)).map_or(claim, Object::name);
+    let of_template = format!("{claim}-{}", json::text(&pod, "/metadata/name"));
     let seen = match volume_at(&pod, &redis.container, directory) {
+        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == of_template => return Ok(()),
         Some(volume) if volume["persistentVolumeClaim"]["claimName"] == name => return Ok(()),
         Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
         None => format!("Redis saves in {directory}, where no volume is mounted"),

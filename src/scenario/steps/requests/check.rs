@@ -2,6 +2,7 @@
 
 use super::{
     Exchange, Requests,
+    form::{no_answer, require_order},
     judge::judge,
     patience, saw,
     send::{Action, Request},
@@ -65,10 +66,8 @@ fn last(world: &World, which: Which) -> Step<Exchange> {
     let steps = &world.stage.case.scenario.steps;
     let is_current = |exchange: &Exchange| steps.iter().take(world.step).skip(exchange.step + 1).all(|step| step.ty == StepType::Then);
     let exchange = world.state.get::<Requests>().last.clone().filter(is_current);
-    let exchange = exchange.ok_or_else(|| Failure::broken("there is no answer to check: the last Given or When must be a request"))?;
-    if matches!(which, Which::First | Which::Last) && !matches!(exchange.request.repetition, Repetition::Times(_)) {
-        return Err(Failure::broken("these answers have no order; check each answer, or a number of the answers"));
-    }
+    let exchange = exchange.ok_or_else(no_answer)?;
+    require_order(which, &exchange.request.repetition)?;
     Ok(exchange)
 }
 

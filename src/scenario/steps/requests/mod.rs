@@ -6,6 +6,7 @@ mod body;
 mod check;
 mod compare;
 mod field;
+pub(crate) mod form;
 mod judge;
 mod lines;
 mod message;
@@ -67,7 +68,7 @@ struct Exchange {
     was_sent_alone: bool,
 }
 
-declare!(a_command_is_sent: SendsRedisCommand);
+declare!(a_command_is_sent: SendsRequest, SendsRedisCommand);
 /// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces `$KEY` in the command.
 #[given(expr = "{string} is sent to {addressee}{login}{repetition}")]
 #[when(expr = "{string} is sent to {addressee}{login}{repetition}")]
@@ -90,7 +91,7 @@ pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Ans
     Box::pin(request.send(world, patience)).await
 }
 
-declare!(a_request_is_sent: NeedsApplications);
+declare!(a_request_is_sent: SendsRequest, NeedsApplications);
 /// Sends an HTTP request with this method and path. A text below the step is the body, and a table has headers.
 #[given(expr = "{word} {string} is sent to the Service {string}{repetition}")]
 #[when(expr = "{word} {string} is sent to the Service {string}{repetition}")]
@@ -102,9 +103,7 @@ async fn a_request_is_sent(
     service: String,
     repetition: Repetition,
 ) -> Step {
-    if !method.bytes().all(|letter| letter.is_ascii_uppercase()) {
-        return Err(Failure::broken(format!("{method} is not an HTTP method; write it in capitals, such as GET")));
-    }
+    form::require_method(&method)?;
     let headers = headers(world, step)?;
     let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
     let origin = Origin { title: format!("{method} {url}"), place: Some(place), kind: Kind::Other };
@@ -112,7 +111,7 @@ async fn a_request_is_sent(
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
 
-declare!(a_tool_is_called: NeedsApplications);
+declare!(a_tool_is_called: SendsRequest, NeedsApplications);
 /// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON, and a table has headers.
 #[given(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
 #[when(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
@@ -133,6 +132,7 @@ async fn a_tool_is_called(
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
 
+declare!(a_command_is_run: SendsRequest);
 /// Runs a command with `sh -c` in each container of Redis that is meant, or in the first pod of a workload. Its output is the answer.
 #[given(expr = "the command {string} is run in {addressee}{repetition}")]
 #[when(expr = "the command {string} is run in {addressee}{repetition}")]
@@ -140,7 +140,7 @@ async fn a_command_is_run(world: &mut World, command: String, to: Addressee, rep
     exchange(world, Action::Shell { script: unescaped(&command), to }, repetition).await
 }
 
-declare!(a_command_is_run_here: MayAddPods, RunsLocalCommand);
+declare!(a_command_is_run_here: SendsRequest, MayAddPods, RunsLocalCommand);
 /// Runs a command with bash in the repository's root. `REDIS_URL` leads to the master, and the output is the answer.
 #[given(expr = "the command {string} is run on this machine{repetition}")]
 #[when(expr = "the command {string} is run on this machine{repetition}")]
@@ -152,7 +152,7 @@ async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command:
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
 
-declare!(a_job_is_run: RunsJob);
+declare!(a_job_is_run: SendsRequest, RunsJob);
 /// Runs a new copy of it now, or a Compose service that ends. Its log is the answer, and its exit code the status.
 #[given(expr = "the Job {string} is run{repetition}")]
 #[when(expr = "the Job {string} is run{repetition}")]
@@ -272,9 +272,7 @@ struct Behind {
 
 /// Starts the workloads behind a Service, and a client pod in its namespace.
 async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
-    if !path.starts_with('/') || path.contains(char::is_whitespace) {
-        return Err(Failure::broken(format!("{path:?} is not a path: begin with / and write a space as %20")));
-    }
+    form::require_path(path)?;
     let set = world.stage.set()?;
     let (service, mut port) = names::service(&set, name)?;
     let key = service.key();

@@ -1,10 +1,13 @@
 //! An object of the manifests as its author sees it: with the API server's defaults, and with a Secret's data decoded.
 
 use super::typed::{Shape, Typed};
-use crate::manifest::{
-    ManifestSet, Object, defaults, json,
-    resources::{is_kind, names_kind},
-    setters::complete,
+use crate::{
+    manifest::{
+        ManifestSet, Object, defaults, json,
+        resources::{is_kind, names_kind},
+        setters::complete,
+    },
+    scenario::steps::stage::names::claim_template,
 };
 use serde_json::{Value, json};
 
@@ -67,7 +70,5 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
 /// Whether the name is that of a pod, a claim or a claim template of the StatefulSet.
 fn makes(stateful_set: &Object, name: &str) -> bool {
     let stem = name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok()).map(|(stem, _)| stem);
-    let mut templates =
-        json::list(&stateful_set.json, "/spec/volumeClaimTemplates").iter().map(|claim| json::text(claim, "/metadata/name"));
-    stem == Some(stateful_set.name()) || templates.any(|claim| claim == name || stem == Some(&format!("{claim}-{}", stateful_set.name())))
+    stem == Some(stateful_set.name()) || claim_template(stateful_set, name).is_some()
 }

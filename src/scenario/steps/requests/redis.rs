@@ -3,15 +3,18 @@
 use super::{
     addressee::{Receivers, receivers, service},
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
+    form::{KEY, no_write_before, require_key},
 };
 use crate::{
     manifest::Place,
+    plan::spec::Property,
     scenario::steps::{
         Failure, Step, World,
         words::{Addressee, Check, Command, Comparison, Login, MOST_REQUESTS, Repetition, Scope},
     },
     survival::traffic::{self, Bytes, Client, Endpoint, Limits, Outcome, Question, Session, was_not_sent},
 };
+use cucumber::gherkin;
 use futures::future::try_join_all;
 use serde_json::Value;
 use std::{
@@ -20,8 +23,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Stands for the key in a command for each key.
-const KEY: &str = "$KEY";
 const DURING_A_FAULT: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
 /// With a password and no user, these ask only whether the login works.
 const PROBES: &str = "DBSIZE ECHO EXISTS GET INFO";
@@ -84,9 +85,7 @@ impl RedisRequest {
         patience: Duration,
     ) -> Step<(Vec<RedisCall>, Option<String>)> {
         let pattern = if let Repetition::EachKey(pattern) = repetition { Some(pattern) } else { None };
-        if pattern.is_some() != self.command.to_string().contains(KEY) {
-            return Err(Failure::broken(format!("{KEY} and `for each key that matches` need each other, as in \"TTL {KEY}\"")));
-        }
+        require_key(&self.command, repetition)?;
         let is_wait = self.command.scope() == Some(Scope::LastWrite) && !self.keeps_name;
         let (all, missing) = if is_wait {
             (self.of_last_write(world, repetition)?, None)
@@ -191,7 +190,7 @@ impl RedisRequest {
 
     /// Whether this is a write that a later `WAIT` needs. If so, it becomes the last write.
     async fn keeps_connection(&self, world: &mut World, client: &Client, all: &[Receiver]) -> Step<bool> {
-        let is_awaited = world.stage.case.scenario.steps.iter().skip(world.step + 1).any(|step| sends_wait(&step.value));
+        let is_awaited = world.stage.case.scenario.steps.iter().skip(world.step + 1).any(sends_wait);
         let Some(first) = all.first().filter(|_| is_awaited) else {
             world.state.get_mut::<LastWrite>().0 = None;
             return Ok(false);
@@ -215,16 +214,9 @@ impl RedisRequest {
     }
 }
 
-fn sends_wait(step: &str) -> bool {
-    step.split(['"', '\'']).nth(1).is_some_and(|line| line.parse().is_ok_and(|command: Command| command.scope() == Some(Scope::LastWrite)))
-}
-
-fn no_write_before(command: &Command) -> Failure {
-    Failure::broken(format!(
-        "{} counts the writes of its own connection, and there is none; send a write to the same addressee in the step before it, \
-         and from Rust in the same call of `step`",
-        command.name()
-    ))
+fn sends_wait(step: &gherkin::Step) -> bool {
+    let line = Property::SendsRedisCommand.first_argument(step);
+    line.is_some_and(|line| line.parse().is_ok_and(|command: Command| command.scope() == Some(Scope::LastWrite)))
 }
 
 /// The keys of one Redis that match. Those beyond the limit count as not asked.

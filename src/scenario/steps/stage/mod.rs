@@ -241,7 +241,7 @@ impl Stage {
 
     /// What applying came to.
     pub(crate) fn applied(&self) -> Step<&Applied> {
-        self.applied.as_ref().ok_or_else(|| Failure::broken("nothing was applied by an earlier step"))
+        self.applied.as_ref().ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))
     }
 
     /// A live object, which must be there.
@@ -252,7 +252,8 @@ impl Stage {
 
     /// Polls the target at each of its changes until `poll` is ready.
     pub(crate) async fn watch<T>(&self, limit: Duration, what: String, poll: impl AsyncFn(&dyn Target) -> Step<Look<T>>) -> Step<T> {
-        let target = self.standing().ok_or_else(|| Failure::broken("nothing was applied by an earlier step"))?;
+        let target =
+            self.standing().ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))?;
         Until::within(limit).on(target.changes()).met(what, || poll(target.as_ref())).await
     }
 

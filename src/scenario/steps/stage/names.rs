@@ -51,6 +51,13 @@ pub(in crate::scenario::steps) fn redis<'s>(set: &'s ManifestSet, roles: &Roles,
     only("Redis", name, &workloads)
 }
 
+/// The claim template of a StatefulSet that a name means: its own, `data`, or that of a pod's claim, `data-redis-0`.
+pub(in crate::scenario::steps) fn claim_template<'s>(stateful_set: &'s Object, name: &str) -> Option<&'s str> {
+    let stem = name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok()).map(|(stem, _)| stem);
+    let mut templates = list(&stateful_set.json, "/spec/volumeClaimTemplates").iter().map(|claim| text(claim, "/metadata/name"));
+    templates.find(|template| *template == name || stem == Some(&format!("{template}-{}", stateful_set.name())))
+}
+
 pub(in crate::scenario::steps) fn only<'s>(what: &str, name: &str, all: &[&'s Object]) -> Step<&'s Object> {
     let listed = |objects: &[&Object]| objects.iter().take(10).map(|object| object.key().to_string()).collect::<Vec<_>>().join(", ");
     match &all.iter().copied().filter(|object| object.is_called(name)).collect::<Vec<_>>()[..] {
