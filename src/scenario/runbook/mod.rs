@@ -3,6 +3,7 @@
 //! It judges nothing: what a block printed and how it ended goes back to the step that asked.
 
 mod blocks;
+mod calls;
 mod front;
 mod isolation;
 pub mod kubectl;
@@ -15,6 +16,7 @@ mod verbs;
 mod wire;
 
 pub use blocks::{Block, Document, MarkdownError, Row, Table};
+pub(crate) use calls::unsupported_calls;
 pub use front::Front;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
 pub(crate) use scope::Scope;

@@ -55,6 +55,11 @@ fn no_step_is_lost(#[case] lines: &str, #[case] exit: i32, #[case] expected: &st
 #[case("Given Redis runs\nWhen \"TTL $KEY\" is sent to Redis", "need each other")]
 #[case("Given Redis runs\nWhen \"WAIT 1 1\" is sent to Redis", "its own connection")]
 #[case("Given Redis runs\nWhen \"SELECT 1\" is sent to Redis", "would not last")]
+#[case("Given Redis runs\nWhen the command \"kubectl drain a\" is run on this machine", "kubectl drain is not supported")]
+#[case(
+    "Given Redis runs\nWhen the document's commands are run\n```\nkubectl patch pod redis --type json -p []\n```",
+    "--type=json of kubectl patch"
+)]
 fn the_dry_run_refuses_what_the_run_refuses(#[case] steps: &str, #[case] expected: &str) {
     let repository = shop(&format!("{steps}\nThen the answer is 1"));
     repository.run("verify shop --dry-run").is(2, &[expected]);

@@ -10,7 +10,6 @@ use tokio::process::Command;
 
 /// Makes objects that must not be there yet; with `--dry-run=client` only writes them.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    args.only("dry-run", &["client", "none"])?;
     let dry = args.one("dry-run") == Some("client");
     let from_files = args.one("filename").is_some();
     if dry && !from_files && args.one("from").is_none() {

@@ -13,8 +13,6 @@ use std::time::Duration;
 
 /// Deletes objects.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    args.only("cascade", &["background"])?;
-    args.only("output", &["name"])?;
     let (found, missing) = meant(call, &args).await?;
     let force = args.is("force", false)?;
     let grace = grace(&args, force)?;

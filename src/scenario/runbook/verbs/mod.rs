@@ -173,11 +173,46 @@ pub(super) async fn carry_out(call: &mut Call, program: &str, words: &[String]) 
 }
 
 async fn kubectl(call: &mut Call, words: &[String]) -> Result<(), Halt> {
+    let (verb, args) = parse(words)?;
+    dispatch(&verb, call, args).await
+}
+
+/// The flags of a verb that take only some of their values.
+const CHOICES: [(&str, &str, &[&str]); 7] = [
+    ("create", "dry-run", &["client", "none"]),
+    ("delete", "cascade", &["background"]),
+    ("delete", "output", &["name"]),
+    ("patch", "type", &["merge", "strategic"]),
+    ("patch", "output", &["name"]),
+    ("run", "restart", &["Always", "OnFailure", "Never"]),
+    ("wait", "output", &["name"]),
+];
+
+/// Reads a call of `kubectl`, and refuses what its words show to be unsupported.
+fn parse(words: &[String]) -> Result<(String, Args), Halt> {
     let (verb, rest) = flags::split_verb(words)?;
     let (_, flags) = VERBS.iter().find(|(name, _)| *name == verb).ok_or_else(|| unknown(&verb))?;
     let args = Args::parse(&verb, &rest, flags)?;
     args.refuse_foreign_clusters()?;
-    dispatch(&verb, call, args).await
+    for (_, flag, values) in CHOICES.iter().filter(|(name, ..)| *name == verb) {
+        args.only(flag, values)?;
+    }
+    match (verb.as_str(), args.words.first()) {
+        ("rollout", Some(subcommand)) => rollout::require_subcommand(subcommand)?,
+        ("get", _) => print::Form::parse(args.one("output")).map(drop)?,
+        _ => {}
+    }
+    Ok((verb, args))
+}
+
+/// Why `kubectl` would refuse these words of a script. A word with a variable may stand for anything.
+pub(super) fn unsupported(words: &[String]) -> Option<String> {
+    match parse(words) {
+        Err(Halt::NotCarriedOut { what, instead }) if !what.contains('$') => {
+            Some(format!("{what} is not supported by the built-in kubectl; {instead}"))
+        }
+        _ => None,
+    }
 }
 
 fn unknown(verb: &str) -> Halt {

@@ -5,8 +5,6 @@ use serde_json::{Map, Value, json};
 
 /// Patches an object.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    args.only("type", &["merge", "strategic"])?;
-    args.only("output", &["name"])?;
     let text = match (args.one("patch"), args.one("patch-file")) {
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => {

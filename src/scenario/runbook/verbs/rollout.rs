@@ -17,15 +17,19 @@ use tokio::sync::Mutex;
 
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
+pub(super) fn require_subcommand(what: &str) -> Result<(), Halt> {
+    if !["restart", "status"].contains(&what) {
+        let instead = String::from("of rollout it maps restart and status");
+        return Err(Halt::NotCarriedOut { what: format!("kubectl rollout {what}"), instead });
+    }
+    Ok(())
+}
+
 /// Restarts a controller's pods or follows its roll-out.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     let Some((what, rest)) = args.words.split_first() else {
         return Err(Halt::error("a subcommand is missing: restart or status"));
     };
-    if !["restart", "status"].contains(&what.as_str()) {
-        let instead = String::from("of rollout it maps restart and status");
-        return Err(Halt::NotCarriedOut { what: format!("kubectl rollout {what}"), instead });
-    }
     let found = select::present(call, &args, rest).await?;
     for found in &found {
         if !["Deployment", "StatefulSet"].contains(&found.resource.kind) {

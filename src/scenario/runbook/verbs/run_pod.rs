@@ -21,7 +21,6 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Makes the pod; with `-i` or `--attach` shows its output. Its standard input is empty: a runbook types nothing.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    args.only("restart", &["Always", "OnFailure", "Never"])?;
     let attach = args.is("attach", args.is("stdin", false)? || args.is("tty", false)?)?;
     if args.is("rm", false)? && !attach {
         return Err(Halt::error("--rm should only be used for attached containers"));

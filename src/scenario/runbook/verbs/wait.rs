@@ -80,7 +80,6 @@ impl Goal {
 
 /// Waits until objects are as wanted.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    args.only("output", &["name"])?;
     let goal = Goal::parse(args.one("for").ok_or_else(|| Halt::error("--for is missing, such as --for=condition=Ready"))?)?;
     let limit = args.time("timeout")?.unwrap_or(BY_DEFAULT);
     let deadline = Instant::now() + limit;

@@ -38,6 +38,7 @@ use crate::{
     targets::{Applied, ContainerRef, Target},
 };
 use serde_json::Value;
+pub(crate) use sets::file_near;
 use std::{cell::OnceCell, path::PathBuf, sync::Arc, time::Duration};
 use tempfile::TempDir;
 

@@ -23,6 +23,13 @@ use std::{
     sync::Arc,
 };
 
+/// The file of this name in the manifests' folder, or in one above it.
+pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
+    // The README above the manifests is about something else.
+    let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
+    folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name))
+}
+
 impl Stage {
     /// Takes the set of that name, `.` being the system's own, changes it if the case is a mutant's, and keeps it with its stand-ins.
     pub(crate) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
@@ -163,9 +170,7 @@ impl Stage {
     /// A file of the tree that the document names, as the mutant left it.
     pub(crate) async fn tree_file(&mut self, name: &str) -> Step<(PathBuf, String)> {
         let tree = self.copy.as_ref().map_or(&self.case.subject.system.tree, |(tree, _)| tree);
-        // The README above the manifests is about something else.
-        let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
-        let path = folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name));
+        let path = file_near(tree, name);
         if (name.starts_with('/') || name.contains("..")) && !self.trust().admits_path(&path) {
             return Err(Failure::skipped(self.trust().refuse_path(&path)));
         }

@@ -111,7 +111,7 @@ fn pieces(expression: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
 }
 
 /// A `{string}` of a step, in which `\"` is a quote.
-pub(in crate::scenario::steps) fn unescaped(text: &str) -> String {
+pub(crate) fn unescaped(text: &str) -> String {
     text.replace("\\\"", "\"")
 }
 

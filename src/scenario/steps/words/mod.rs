@@ -14,8 +14,7 @@ pub(super) use amount::{Unit, Units, Value};
 pub(super) use command::{Command, Layout, Scope};
 use cucumber::Parameter;
 use grammar::Grammar;
-pub(crate) use grammar::Type;
-pub(super) use grammar::unescaped;
+pub(crate) use grammar::{Type, unescaped};
 pub(super) use meaning::{Meaning, NO_SUCH_KEY, Nothing};
 use std::{str::FromStr, time};
 
