@@ -2,10 +2,10 @@
 
 use cucumber::gherkin::{Step, StepType};
 use cucumber_rs::codegen::{Regex, inventory};
-use std::{collections::HashMap, sync::LazyLock};
+use std::{collections::BTreeMap, sync::LazyLock};
 
 /// Something that is true of a step. A `Given` or `When` without any may change its own deployment, and nothing else.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Property {
     /// It deploys the manifests and waits for Redis.
     StartsRedis,
@@ -21,6 +21,8 @@ pub(crate) enum Property {
     OnlyReads,
     /// It checks nothing, and makes warnings of later failures.
     BeginsRecommendations,
+    /// The argument with this number, from 1, names a thing of this kind, such as `workload`. The dry run looks it up.
+    Names(usize, &'static str),
 
     /// It breaks something on purpose.
     InjectsFault,
@@ -67,12 +69,12 @@ pub(crate) enum Property {
 
 /// States the properties of a step function of this module: `declare!(redis_is_rolled_out: InjectsFault);`.
 macro_rules! declare {
-    ($function:ident: $($property:ident),+) => {
+    ($function:ident: $($property:ident $(($($detail:literal),+))?),+) => {
         ::cucumber_rs::codegen::submit!({
             let _must_exist = $function;
             $crate::plan::spec::Declaration {
                 function: concat!(module_path!(), "::", stringify!($function)),
-                properties: &[$($crate::plan::spec::Property::$property),+],
+                properties: &[$($crate::plan::spec::Property::$property $(($($detail),+))?),+],
             }
         });
     };
@@ -97,10 +99,10 @@ pub(crate) struct Wording {
 inventory::collect!(Declaration);
 inventory::collect!(Wording);
 
-static WORDINGS: LazyLock<HashMap<Property, Vec<&Wording>>> = LazyLock::new(wordings_by_property);
+static WORDINGS: LazyLock<BTreeMap<Property, Vec<&Wording>>> = LazyLock::new(wordings_by_property);
 
-fn wordings_by_property() -> HashMap<Property, Vec<&'static Wording>> {
-    let mut all = HashMap::<_, Vec<_>>::new();
+fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
     for declaration in inventory::iter::<Declaration> {
         let wordings: Vec<_> = inventory::iter::<Wording>.into_iter().filter(|wording| wording.function == declaration.function).collect();
         assert!(!wordings.is_empty(), "{} declares properties and is no step", declaration.function);
@@ -130,6 +132,17 @@ impl Property {
     /// The same for the last one.
     pub(crate) fn last_argument(self, step: &Step) -> Option<&str> {
         self.arguments(step)?.pop()
+    }
+
+    /// The kind and the name of each thing that the step [`Self::Names`], in the order of its arguments.
+    pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, &str)> {
+        let mut named = Vec::new();
+        for &property in WORDINGS.keys() {
+            if let Self::Names(number, kind) = property {
+                named.extend(property.arguments(step).map(|arguments| (kind, arguments[number - 1])));
+            }
+        }
+        named
     }
 
     fn arguments(self, step: &Step) -> Option<Vec<&str>> {

@@ -2,6 +2,7 @@
 
 use crate::{
     manifest::Index,
+    plan::spec::declare,
     rules,
     scenario::steps::{
         Failure, Step, World,
@@ -44,6 +45,7 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
     Ok(())
 }
 
+declare!(there_is_no_finding: Names(1, "rule"));
 /// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults so far. It heals those that last.
 #[then(expr = "there is no finding {string}")]
 async fn there_is_no_finding(world: &mut World, id: String) -> Step {

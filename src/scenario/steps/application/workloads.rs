@@ -20,7 +20,7 @@ use cucumber::{given, then, when};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
-declare!(the_workload_is_ready: NeedsApplications);
+declare!(the_workload_is_ready: NeedsApplications, Names(1, "workload"));
 /// Waits until all pods of this Deployment, StatefulSet, DaemonSet or Pod are ready.
 #[given(expr = "the workload {string} is ready")]
 #[then(expr = "the workload {string} is ready")]
@@ -31,7 +31,7 @@ async fn the_workload_is_ready(world: &mut World, name: String) -> Step {
     world.stage.ready_pods(&workload.object.key(), |_| Ok(true)).await.map(drop)
 }
 
-declare!(the_workload_is_restarted: InjectsFault, NeedsApplications);
+declare!(the_workload_is_restarted: InjectsFault, NeedsApplications, Names(1, "workload"));
 /// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones are ready.
 #[when(expr = "the workload {string} is restarted")]
 async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
@@ -48,7 +48,7 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
     replaced(world, &workload, &old, |_, _| false).await
 }
 
-declare!(the_workload_is_killed: InjectsFault, NeedsApplications);
+declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "workload"));
 /// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and is ready.
 #[when(expr = "the workload {string} is killed")]
 async fn the_workload_is_killed(world: &mut World, name: String) -> Step {

@@ -26,7 +26,7 @@ impl World {
     }
 }
 
-declare!(the_workload_is_stopped: InjectsFault, NeedsApplications);
+declare!(the_workload_is_stopped: InjectsFault, NeedsApplications, Names(1, "workload"));
 /// Scales a Deployment, StatefulSet or Compose service to 0 and waits until its pods are gone. It stays so until the fault is healed.
 #[when(expr = "the workload {string} is stopped")]
 async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {

@@ -35,6 +35,7 @@ fn missing(world: &World, key: &ObjectKey) -> Failure {
     }
 }
 
+declare!(the_claim_is_bound: Names(1, "claim"));
 /// Waits until the cluster has provided a volume for this PersistentVolumeClaim.
 /// Fix: List the claim {2}/{1} among the resources, with a class and an access mode that the cluster has.
 #[then(expr = "the claim {string} in namespace {string} is bound within {int} seconds")]
@@ -83,6 +84,7 @@ async fn it_is_bound_in_the_class(world: &mut World, class: String) -> Step {
     }
 }
 
+declare!(the_claim_is_pending: Names(1, "claim"));
 /// The claim must get no volume, and an event must explain it with this text. Waits up to 30 seconds for the event.
 /// Unsafe fix: Let the claim {2}/{1} name no volume, and only the storage class that the document gives it, if any.
 #[then(expr = "the claim {string} in namespace {string} is Pending, and the event names {string}")]
@@ -102,6 +104,7 @@ async fn the_claim_is_pending(world: &mut World, name: String, namespace: String
     Ok(())
 }
 
+declare!(applied_without_the_claim: Names(1, "claim"));
 /// Applies everything but this PersistentVolumeClaim, to see what Redis does while it is missing.
 #[when(expr = "the manifests are applied without the claim {string}")]
 async fn applied_without_the_claim(world: &mut World, name: String) -> Step {
@@ -114,6 +117,7 @@ async fn applied_without_the_claim(world: &mut World, name: String) -> Step {
     world.stage.apply(&rest).await
 }
 
+declare!(the_claim_is_applied_as_well: Names(1, "claim"));
 /// Applies the PersistentVolumeClaim that an earlier step left out.
 #[when(expr = "the claim {string} is applied as well")]
 async fn the_claim_is_applied_as_well(world: &mut World, name: String) -> Step {
@@ -125,6 +129,7 @@ fn is_claim(object: &Object, name: &str) -> bool {
     object.json["kind"] == "PersistentVolumeClaim" && object.json["metadata"]["name"] == name
 }
 
+declare!(the_variant_changes_only_the_class: Names(1, "variant"), Names(2, "claim"));
 /// Compares this variant with the manifests. Only `storageClassName` of this claim may differ.
 /// Unsafe fix: Let the overlay {1} set `storageClassName: {3}` on the claim {2}, and nothing else.
 #[then(expr = "the variant {string} changes only the storage class of the claim {string}, to {string}")]
@@ -149,6 +154,7 @@ async fn the_variant_changes_only_the_class(world: &mut World, variant: String, 
     Err(Failure::violated(format!("it changes {difference}")).standing_at(place))
 }
 
+declare!(the_claim_is_patched: Names(1, "claim"));
 /// Requests a larger volume, such as `20Gi`, as `kubectl patch` does. The result is checked by a later step.
 #[when(expr = "the claim {string} in namespace {string} is patched to {string}")]
 async fn the_claim_is_patched(world: &mut World, name: String, namespace: String, size: String) -> Step {
@@ -213,7 +219,7 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     Ok(())
 }
 
-declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods);
+declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant"));
 /// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it, and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
@@ -222,7 +228,7 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
     world.confirm_variant().await
 }
 
-declare!(the_variant_is_applied: MayAddPods);
+declare!(the_variant_is_applied: MayAddPods, Names(1, "variant"));
 /// Applies this variant of the config file, or an overlay, also over a running deployment. It does not wait for Redis.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {

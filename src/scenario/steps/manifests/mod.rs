@@ -9,6 +9,7 @@ mod secrets;
 
 use crate::{
     manifest::{ImageRef, ManifestSet, Object, ObjectKey, Quantity, Workload, roles::Volume},
+    plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
         stage::{names::claim_template, workload::Redis},
@@ -49,6 +50,7 @@ fn resources_are(world: &mut World, list: &str, cpu: &str, memory: &str) -> Step
     Failure::all([("cpu", cpu), ("memory", memory)].into_iter().filter_map(check))
 }
 
+declare!(redis_mounts_the_claim: Names(1, "claim"));
 /// Reads from the manifests where Redis stores its data. This PersistentVolumeClaim must be mounted there and writable.
 /// Unsafe fix: Mount the claim {1} at the data directory.
 #[then(expr = "Redis mounts the claim {string} at its data directory")]

@@ -6,23 +6,13 @@ use crate::{
     rules,
     scenario::steps::{
         Function,
-        words::{Check, Command, GRAMMAR},
+        words::{Check, Command, GRAMMAR, unescaped},
     },
 };
 use cucumber::gherkin::Step;
 
-/// The word before a `{string}` that names an object, and the kind of that object.
-const NAMED: [(&str, &str); 9] = [
-    ("Service", "Service"),
-    ("workload", "workload"),
-    ("Redis", "Redis"),
-    ("object", "object"),
-    ("file", "file"),
-    ("Job", "Job"),
-    ("CronJob", "Job"),
-    ("claim", "claim"),
-    ("variant", "variant"),
-];
+/// The kinds of object that the form of a parameter can name, each by the word before its `{string}`.
+const NAMED_IN_FORMS: [&str; 5] = ["Service", "workload", "Redis", "object", "file"];
 
 /// The kind and the name of each object that the step needs.
 ///
@@ -31,21 +21,25 @@ const NAMED: [(&str, &str); 9] = [
 pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let expression =
         Function::with_attributes().find(|function| function.matches(step)).map(|function| readable(function.pattern.as_str()));
-    let strings = GRAMMAR.strings(&expression.unwrap_or_default(), &step.value)?;
-    if let Some((_, line)) = strings.first().filter(|_| Property::SendsRedisCommand.is_of(step)) {
-        line.parse::<Command>()?;
+    let strings = GRAMMAR.strings_in_forms(&expression.unwrap_or_default(), &step.value)?;
+    if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
+        unescaped(line).parse::<Command>()?;
     }
     let check = Check::of_step(&step.value);
     check.iter().try_for_each(Check::validate)?;
     let may_be_absent = check.is_some_and(|check| check.is_about_existence());
     let mut named = Vec::new();
-    for (before, name) in strings {
-        let word = before.trim_end().rsplit(' ').next().unwrap_or_default();
-        if word == "finding" && !rules::ids().contains(&name.as_str()) {
+    for (kind, name) in Property::named_by(step) {
+        if kind != "rule" {
+            named.push((kind, unescaped(name)));
+        } else if !rules::ids().contains(&name) {
             return Err(format!("there is no rule {name}; `redis-conformance explain` lists all rules"));
         }
-        let kind = NAMED.iter().find(|(noun, kind)| *noun == word && !(may_be_absent && ["object", "file"].contains(kind)));
-        named.extend(kind.map(|(_, kind)| (*kind, name)));
+    }
+    for (before, name) in strings {
+        let word = before.trim_end().rsplit(' ').next().unwrap_or_default();
+        let is_optional = may_be_absent && ["object", "file"].contains(&word);
+        named.extend(NAMED_IN_FORMS.into_iter().find(|kind| *kind == word && !is_optional).map(|kind| (kind, name)));
     }
     Ok(named)
 }

@@ -76,7 +76,7 @@ pub(super) async fn redis_runs(world: &mut World) -> Step {
     world.redis_becomes_ready(None).await
 }
 
-declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten);
+declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"));
 /// The same for manifests with several Redis. Later steps speak of this workload or Compose service.
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> Step {
@@ -111,6 +111,7 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     Ok(())
 }
 
+declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
 /// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim there.
 /// Unsafe fix: Set `dir` to the path at which the claim {1} is mounted.
 #[then(expr = "the data directory of the running Redis is on the claim {string}")]
@@ -135,6 +136,7 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
     Err(Failure::violated(seen).pointing_to(world.stage.place_of_data()))
 }
 
+declare!(the_append_only_files_lie_on_the_claim: Names(1, "claim"));
 /// Checks where the running Redis writes its append-only files, and that they are not empty.
 /// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
 /// Unsafe fix without the claim {1}: Mount the claim {1} at the directory that `dir` names.

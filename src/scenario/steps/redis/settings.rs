@@ -109,7 +109,7 @@ async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step)
     world.runs_with_settings(step).await
 }
 
-declare!(redis_runs_from_the_variant_with_these_settings: StartsRedis, MayAddPods);
+declare!(redis_runs_from_the_variant_with_these_settings: StartsRedis, MayAddPods, Names(1, "variant"));
 /// Applies this overlay with the configuration lines below the step and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {

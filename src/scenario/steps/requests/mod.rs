@@ -91,7 +91,7 @@ pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Ans
     Box::pin(request.send(world, patience)).await
 }
 
-declare!(a_request_is_sent: SendsRequest, NeedsApplications);
+declare!(a_request_is_sent: SendsRequest, NeedsApplications, Names(3, "Service"));
 /// Sends an HTTP request with this method and path. A text below the step is the body, and a table has headers.
 #[given(expr = "{word} {string} is sent to the Service {string}{repetition}")]
 #[when(expr = "{word} {string} is sent to the Service {string}{repetition}")]
@@ -111,7 +111,7 @@ async fn a_request_is_sent(
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
 
-declare!(a_tool_is_called: SendsRequest, NeedsApplications);
+declare!(a_tool_is_called: SendsRequest, NeedsApplications, Names(3, "Service"));
 /// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON, and a table has headers.
 #[given(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
 #[when(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
@@ -152,7 +152,7 @@ async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command:
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
 
-declare!(a_job_is_run: SendsRequest, RunsJob);
+declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 /// Runs a new copy of it now, or a Compose service that ends. Its log is the answer, and its exit code the status.
 #[given(expr = "the Job {string} is run{repetition}")]
 #[when(expr = "the Job {string} is run{repetition}")]

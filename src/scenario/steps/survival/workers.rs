@@ -220,7 +220,7 @@ async fn its_applications_run(world: &mut World) -> Step {
     if is_testable { Ok(()) } else { world.judge_listeners(&run, None) }
 }
 
-declare!(the_workload_listens_again: NeedsApplications, ChecksListener);
+declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1, "workload"));
 /// It is blocked and subscribed as before the first fault, and stays so for 5 s. The time counts once Redis has recovered.
 /// Fix: Let {1} reconnect and subscribe again, or exit when it loses Redis.
 #[then(expr = "the workload {string} listens again within {duration}")]

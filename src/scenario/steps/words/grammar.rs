@@ -67,16 +67,20 @@ impl Grammar {
         self.arguments(form, text).map(|arguments| Arguments(arguments.into_iter()))
     }
 
-    /// Each `{string}` of a text of this expression, with the words before it. Fails if a parameter is not valid.
-    pub(crate) fn strings(self, expression: &str, text: &str) -> Result<Vec<(String, String)>, String> {
+    /// Each `{string}` within the form of a parameter, with the words before it. Fails if any parameter of the text is not valid.
+    pub(crate) fn strings_in_forms(self, expression: &str, text: &str) -> Result<Vec<(String, String)>, String> {
+        self.strings(expression, text, false)
+    }
+
+    fn strings(self, expression: &str, text: &str, is_form: bool) -> Result<Vec<(String, String)>, String> {
         let mut found = Vec::new();
         for ((before, name), argument) in pieces(expression).zip(self.arguments(expression, text).unwrap_or_default()) {
             let Some(kind) = name.and_then(|name| self.find(name)) else { continue };
             (kind.validate)(argument)?;
-            if kind.name == "string" {
+            if kind.name == "string" && is_form {
                 found.push((before.to_owned(), unquoted(argument)));
             } else if let Some(form) = kind.forms.iter().find(|form| self.arguments(form, argument).is_some()) {
-                found.extend(self.strings(form, argument)?);
+                found.extend(self.strings(form, argument, true)?);
             }
         }
         Ok(found)

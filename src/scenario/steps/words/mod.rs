@@ -459,7 +459,7 @@ mod tests {
             let expression = "{part}{subject} {comparison}{wait}";
             let step = example(expression, &mut picks.into_iter(), &text);
             prop_assert!(Check::of_step(&step).is_some(), "{step}");
-            for (_, string) in GRAMMAR.strings(expression, &step).expect("valid") {
+            for (_, string) in GRAMMAR.strings_in_forms(expression, &step).expect("valid") {
                 prop_assert_eq!(string, format!("/{text}"));
             }
         }
@@ -477,7 +477,7 @@ mod tests {
     #[case("{comparison}", "contains \"\"", "cannot fail")]
     #[case("{wait}", " within 25 hours", "at most a day")]
     fn a_bad_parameter_is_refused_with_the_remedy(#[case] expression: &str, #[case] text: &str, #[case] expected: &str) {
-        let error = GRAMMAR.strings(expression, text).expect_err("refused");
+        let error = GRAMMAR.strings_in_forms(expression, text).expect_err("refused");
         assert!(error.contains(expected), "{error}");
     }
 

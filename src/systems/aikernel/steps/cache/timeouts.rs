@@ -13,7 +13,7 @@ use std::time::Duration;
 /// What two busy cores add to a time-out.
 const SLACK: Duration = Duration::from_secs(1);
 
-declare!(clients_are_started_alone: MayAddPods);
+declare!(clients_are_started_alone: MayAddPods, Names(1, "variant"));
 /// Applies this variant of the manifests without the workload that runs Redis.
 #[when(expr = "the clients of the variant {string} are started, and Redis is not")]
 async fn clients_are_started_alone(world: &mut World, variant: String) -> Step {
