@@ -80,7 +80,6 @@ impl Gate {
         let (base, head) = (self.base.clone(), "HEAD".to_owned());
         let mut compared = Compared { base, head, strict: self.strict, ..Compared::default() };
         let done = self.compare(arguments, &here, &mut compared);
-        env::set_current_dir(&here).context("the current folder cannot be entered again")?;
         // Only the rendered charts show which values of `--set` are secrets.
         compared.command = self.command(arguments);
         // An error gets its reports too, or an older green comment would stay.

@@ -7,6 +7,7 @@ mod tree;
 mod trial;
 
 use crate::{
+    compare::current_folder,
     config_file,
     manifest::{
         LoadOptions,
@@ -65,7 +66,7 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
     };
     let targets = deployments.iter().map(|deployment| Target::of(deployment, request, &loading)).collect();
     let found = Box::pin(search.run(&original, targets, cancel)).await;
-    env::set_current_dir(&here).context("the current folder cannot be entered again")?;
+    current_folder::enter(&here)?;
     let (tree, mut fixed) = found?;
     if request.write && !cancel.is_cancelled() {
         fixed.written = original.write(&tree)?.iter().map(|path| relative(&here, path)).collect();

@@ -2,6 +2,7 @@
 
 use super::tree::Tree;
 use crate::{
+    compare::current_folder,
     config_file::Config,
     manifest::{
         ChartOptions, Edit, LoadOptions, ManifestSet,
@@ -14,10 +15,8 @@ use crate::{
     scenario::problem::Problem,
     verdicts::finding::Finding,
 };
-use anyhow::Context as _;
 use std::{
     collections::BTreeSet,
-    env,
     path::{Path, PathBuf},
 };
 
@@ -113,7 +112,7 @@ impl Outside {
     /// Loads it from a copy of its files, over which those of `tree` are written.
     async fn load(&self, candidate: &Candidate, its: &Tree, tree: &Tree) -> Result<Deployment, Problem> {
         its.copy_to(&self.scratch, &self.here)?;
-        env::set_current_dir(tree.copy_to(&self.scratch, &self.here)?).context("the copy cannot be entered")?;
+        current_folder::enter(&tree.copy_to(&self.scratch, &self.here)?)?;
         Ok(candidate.load(&self.loading).await)
     }
 }

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     base::redact::Redactor,
+    compare::current_folder,
     manifest::{
         BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
         compose::STAND_IN_PASSWORD,
@@ -27,7 +28,6 @@ use crate::{
 use anyhow::Context as _;
 use std::{
     collections::BTreeSet,
-    env,
     path::{Path, PathBuf},
 };
 use tokio_util::sync::CancellationToken;
@@ -114,7 +114,7 @@ impl Target {
     }
 
     async fn load(&self, folder: &Path, options: &LoadOptions) -> Result<Result<(ManifestSet, Releases), ManifestError>, Problem> {
-        env::set_current_dir(folder).context("the copy cannot be entered")?;
+        current_folder::enter(folder)?;
         Ok(self.candidate.load(options).await.loaded)
     }
 }
@@ -353,7 +353,7 @@ impl Search<'_> {
 
     /// The overlays that gave the Redis of another one before the fixes, and give another now.
     async fn no_longer_the_same(&self, progress: &mut Progress) -> Result<Vec<Target>, Problem> {
-        env::set_current_dir(self.copy(&progress.tree, "old")?).context("the copy cannot be entered")?;
+        current_folder::enter(&self.copy(&progress.tree, "old")?)?;
         let mut open = Vec::new();
         for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
             let own = target.candidate.load(&self.loading).await;

@@ -26,7 +26,11 @@ mod uses;
 mod version;
 
 use crate::{
-    compare::versions::Repository, manifest::normal, report::Compared, scenario::problem::Problem, targets::local::node::Scratch,
+    compare::{current_folder, versions::Repository},
+    manifest::normal,
+    report::Compared,
+    scenario::problem::Problem,
+    targets::local::node::Scratch,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
@@ -46,7 +50,7 @@ struct Ends {
     head: String,
 }
 
-/// Fills in what the change does. It leaves the current folder in a copy that is gone.
+/// Fills in what the change does.
 pub(crate) fn compare(
     mut asked: Request<'_>,
     runtime: &Runtime,
@@ -89,8 +93,10 @@ pub(crate) fn compare(
         (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)
     });
     let versions = [before?, after?];
-    applications::choose(&mut asked, &versions, &mut compared.changes)?;
-    test(&asked, runtime, cancel, versions, &changed, &mut compared.changes)
+    let chosen = applications::choose(&mut asked, &versions, &mut compared.changes);
+    let tested = chosen.and_then(|()| test(&asked, runtime, cancel, versions, &changed, &mut compared.changes));
+    current_folder::enter(here)?;
+    tested
 }
 
 /// The commits, and in the report their names as a reader knows them.

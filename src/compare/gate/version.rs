@@ -3,13 +3,15 @@
 use super::request::Request;
 use crate::{
     base::trust::Trust,
-    compare::versions::{LeftOut, Repository, VersionError},
+    compare::{
+        current_folder,
+        versions::{LeftOut, Repository, VersionError},
+    },
     manifest::{compose, normal},
     scenario::{problem::Problem, selection::Selection},
 };
 use std::{
     collections::BTreeSet,
-    env,
     path::{Path, PathBuf},
 };
 
@@ -88,7 +90,7 @@ impl Version {
 
     /// Enters the folder: manifests and the config file name each other by relative paths.
     pub(super) fn enter(&self) -> Result<(), Problem> {
-        Ok(env::set_current_dir(&self.folder).map_err(anyhow::Error::from)?)
+        Ok(current_folder::enter(&self.folder)?)
     }
 
     /// An error as a reader knows the files.
