@@ -1,6 +1,7 @@
 //! Keeps `ARCHITECTURE.md` true: the map, the owners of dependencies, and the rules that no lint knows.
 
 mod imports;
+mod main_path;
 mod names;
 mod systems;
 
